@@ -56,7 +56,7 @@ class Cluster:
         site.flags = [flag for flag in site.flags if flag != STABLE_LEADER]
         self.servers: list[Machine] = []
         for name in (f"server-{number + 1}" for number in range(servers)):
-            site.program = program or Program([sys.executable, str(Path(__file__).with_name("timed_agent.py")), str(site.folder / name)])
+            site.program = program or Program([sys.executable, str(Path(__file__).with_name("timed_agent.py")), str(site.directory / name)])
             if self.servers:
                 self.servers.append(site.machine(name).start("-server", f"-invite={self._invite('-server')}").serves())
             else:
@@ -79,7 +79,7 @@ class Cluster:
         words = ["gateway", f"-client={replica.host}", f"-data-dir={replica.data}", f"-invite={self._invite('-edge')}", *site.flags]
         words += [f"-servers={each.host}:{site.ports.server}" for each in self.servers]
         words.append('-hcl=agentless { client_address = "X-Forwarded-For" } limits { http_max_conns_per_client = 10000 }')
-        replica.processes.append(Running(site.program, site.folder, words))
+        replica.processes.append(Running(site.program, site.directory, words))
         eventually(lambda: replica.api.get("/v1/status/leader").json(), LIMIT_S, f"replica {name} serves")
         return replica
 
@@ -91,7 +91,7 @@ class Cluster:
         return eventually(lambda: [each for each in running if raft(each)["state"] == "Leader"], LIMIT_S, "a server leads")[0]
 
     def clock(self, server: Machine) -> Clock:
-        return Clock(server.processes[-1].pid, self._site.folder / server.name)
+        return Clock(server.processes[-1].pid, self._site.directory / server.name)
 
     def expired(self) -> list[int]:
         """Returns the instance number of each expiry in the servers' logs."""

@@ -41,7 +41,7 @@ from fleet_data import http
 from fleet_load import Connection, WrongAnswer
 
 from rostra.agent.replica.reports import Reports
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.rpc.caller import TOKEN
@@ -70,10 +70,12 @@ class SimulatedReplica:
     """Uses the certificate and the token of the real replica."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
-        folder = AdmissionFolder(next(cluster.replicas[0].data.iterdir()))
-        papers = folder.read_papers()
+        directory = AdmissionDirectory(next(cluster.replicas[0].data.iterdir()))
+        papers = directory.read_papers()
         assert papers is not None
-        credentials = grpc.ssl_channel_credentials(*(path.read_bytes() for path in (folder.authority, folder.key, folder.certificate)))
+        credentials = grpc.ssl_channel_credentials(
+            *(path.read_bytes() for path in (directory.authority, directory.key, directory.certificate))
+        )
         addresses = [f"{each.host}:{each.ports.server}" for each in cluster.servers]
         upstreams = FixedUpstreams([Upstream(each, connect(each, credentials, "server.dc1.consul")) for each in addresses])
         self.hub = Hub(

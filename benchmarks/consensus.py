@@ -1,7 +1,7 @@
 """The replicated log beside etcd: proposals a second and their latency, reads, failover, restart, and an empty server that catches up.
 ``rostra`` is the built-in Raft; ``on etcd``, the same servers with their log on an etcd cluster; ``etcd``, puts into etcd itself.
 
-Servers run as processes of their own on 127.0.0.1 and keep their logs below a temporary folder; proposals of 256 bytes come from another
+Servers run as processes of their own on 127.0.0.1 and keep their logs below a temporary directory; proposals of 256 bytes come from another
 process over gRPC to the leader. Samples of them alternate. Where the machine is busy with other things, the figure to look at is the
 processor time that the servers spend on one proposal: it hardly depends on who else is there.
 """
@@ -59,22 +59,22 @@ class Rostra(Servers):
 
     name = "rostra"
 
-    def __init__(self, folder: Path, count: int, *, voters: int = 0) -> None:
+    def __init__(self, directory: Path, count: int, *, voters: int = 0) -> None:
         super().__init__(count)
-        self.folder = folder
-        self.flags: Sequence[str] = self._start_others(folder, count)
+        self.directory = directory
+        self.flags: Sequence[str] = self._start_others(directory, count)
         self._voters = voters or count
         for number in range(self._voters):
             self.start(number)
 
-    def _start_others(self, folder: Path, count: int) -> Sequence[str]:
+    def _start_others(self, directory: Path, count: int) -> Sequence[str]:
         """Starts what the servers need. Returns their flags."""
         return ()
 
     def start(self, number: int) -> None:
         script = str(Path(__file__).with_name("consensus_server.py"))
         expect = str(self._voters if number < self._voters else 0)
-        command = [sys.executable, script, str(number + 1), str(self.folder / f"n{number + 1}"), expect, *self.addresses, *self.flags]
+        command = [sys.executable, script, str(number + 1), str(self.directory / f"n{number + 1}"), expect, *self.addresses, *self.flags]
         self.processes[number] = subprocess.Popen(command)
 
     def leader(self, *, other_than: int | None = None) -> int:
@@ -99,8 +99,8 @@ class OnEtcd(Rostra):
 
     name = "on etcd"
 
-    def _start_others(self, folder: Path, count: int) -> Sequence[str]:
-        self.etcd = Etcd(folder / "etcd", count)
+    def _start_others(self, directory: Path, count: int) -> Sequence[str]:
+        self.etcd = Etcd(directory / "etcd", count)
         self.etcd.leader()
         return [f"-etcd={address}" for address in self.etcd.addresses]
 
@@ -228,11 +228,11 @@ def processor_s(cluster: Servers) -> float:
 
 @contextmanager
 def clusters(kinds: Sequence[Kind], count: int) -> Iterator[list[Servers]]:
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         made: list[Servers] = []
         try:
             for number, kind in enumerate(kinds):
-                made.append(kind(Path(folder) / str(number), count))
+                made.append(kind(Path(directory) / str(number), count))
             yield made
         finally:
             for cluster in made:
@@ -357,8 +357,8 @@ def measure_restart(kinds: Sequence[Kind]) -> Iterator[Row]:
 
 
 def measure_catch_up() -> Iterator[Row]:
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = Rostra(Path(folder), 4, voters=3)
+    with tempfile.TemporaryDirectory() as directory:
+        cluster = Rostra(Path(directory), 4, voters=3)
         try:
             leader = cluster.addresses[cluster.leader()]
             apart(propose, leader, 32, 4, 1.0)

@@ -63,10 +63,10 @@ class KnownServers:
         raise Unsupported("no gossip")
 
 
-def on_raft(identity: Identity, servers: Sequence[str], address: str, folder: Path, expect: int, handlers: Handlers) -> ConsensusRole:
+def on_raft(identity: Identity, servers: Sequence[str], address: str, directory: Path, expect: int, handlers: Handlers) -> ConsensusRole:
     settings = ConsensusSettings(
         scaled_timing(1),
-        folder,
+        directory,
         expect=expect,
         server_address=address,
         primary_grace_s=math.inf,
@@ -87,11 +87,11 @@ def on_etcd(identity: Identity, servers: Sequence[str], address: str, etcd: Sequ
     return EtcdRole(identity, settings, EtcdMembers(etcd, connect_member), KnownServers(servers, 0), PlainConnector(), random.Random())
 
 
-async def serve(number: int, servers: Sequence[str], folder: Path, *, expect: int, etcd: Sequence[str]) -> None:
+async def serve(number: int, servers: Sequence[str], directory: Path, *, expect: int, etcd: Sequence[str]) -> None:
     """Until SIGTERM."""
     identity = Identity(f"n{number}", f"n{number}", "dc1", "127.0.0.1", "127.0.0.1", server=True)
     address, handlers = servers[number - 1], Handlers()
-    role = on_etcd(identity, servers, address, etcd) if etcd else on_raft(identity, servers, address, folder, expect, handlers)
+    role = on_etcd(identity, servers, address, etcd) if etcd else on_raft(identity, servers, address, directory, expect, handlers)
     handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, role.servicer)
     door = Door("server port", [address], handlers, {})
     await role.start()

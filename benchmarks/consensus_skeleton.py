@@ -31,9 +31,9 @@ ACKNOWLEDGED = b"1"
 class Store:
     """Batches by number, each on disk when ``put`` returns."""
 
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
-        self._environment = lmdb.open(str(folder), map_size=1 << 32)
+    def __init__(self, directory: Path) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self._environment = lmdb.open(str(directory), map_size=1 << 32)
         self._count = 0
 
     def put(self, data: bytes) -> None:
@@ -113,9 +113,9 @@ class OneMethod(grpc.GenericRpcHandler):
         return self._handler
 
 
-async def serve(folder: Path, address: str, followers: Sequence[str]) -> None:
+async def serve(directory: Path, address: str, followers: Sequence[str]) -> None:
     """For ever; with followers as their leader."""
-    store = Store(folder)
+    store = Store(directory)
     leader = Leader(store, followers)
     server = aio.server()
     server.add_generic_rpc_handlers((OneMethod(leader.exchange if followers else exchange_of_follower(store)),))
@@ -129,15 +129,15 @@ class Skeleton(Servers):
 
     name = "skeleton"
 
-    def __init__(self, folder: Path, count: int) -> None:
+    def __init__(self, directory: Path, count: int) -> None:
         super().__init__(count)
-        self._folder = folder
+        self._directory = directory
         for number in reversed(range(count)):
             self.start(number)
 
     def start(self, number: int) -> None:
         followers = self.addresses[1:] if number == 0 else []
-        command = [sys.executable, __file__, str(self._folder / str(number)), self.addresses[number], *followers]
+        command = [sys.executable, __file__, str(self._directory / str(number)), self.addresses[number], *followers]
         self.processes[number] = subprocess.Popen(command)
 
     def leader(self, *, other_than: int | None = None) -> int:
@@ -172,7 +172,7 @@ async def propose(address: str, in_flight: int, streams: int, seconds: float) ->
 
 
 def main() -> None:
-    """``consensus_skeleton.py FOLDER HOST:PORT [FOLLOWER …]``"""
+    """``consensus_skeleton.py DIRECTORY HOST:PORT [FOLLOWER …]``"""
     parser = argparse.ArgumentParser()
     parser.add_argument("folder", type=Path)
     parser.add_argument("address")

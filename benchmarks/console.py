@@ -83,9 +83,9 @@ class Agent:
 
 
 @contextmanager
-def agent(folder: Path) -> Iterator[Agent]:
+def agent(directory: Path) -> Iterator[Agent]:
     """A new server."""
-    ports, clock = Ports.free(HOST), folder / "clock"
+    ports, clock = Ports.free(HOST), directory / "clock"
     command = [
         sys.executable,
         str(Path(__file__).with_name("timed_agent.py")),
@@ -96,7 +96,7 @@ def agent(folder: Path) -> Iterator[Agent]:
         "-ui",
         "-node=here",
     ]
-    command += [f"-data-dir={folder / 'data'}", f"-bind={HOST}", f"-client={HOST}", "-log-level=err", *ports.flags()]
+    command += [f"-data-dir={directory / 'data'}", f"-bind={HOST}", f"-client={HOST}", "-log-level=err", *ports.flags()]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
     found = Agent(psutil.Process(process.pid), f"http://{HOST}:{ports.http}", Clock(process.pid, clock))
     try:
@@ -238,7 +238,7 @@ def main() -> int:
     if program is None:
         raise SystemExit("chromium is not on PATH, and ROSTRA_BROWSER is not set")
     file = backup_file(Size(options.nodes, options.instances, options.services, keys=0, wide=0))
-    with tempfile.TemporaryDirectory() as folder, agent(Path(folder)) as started, chromium(program, HOST) as browser:
+    with tempfile.TemporaryDirectory() as directory, agent(Path(directory)) as started, chromium(program, HOST) as browser:
         httpx.put(f"{started.url}/v1/snapshot", content=file, timeout=300.0, trust_env=False).raise_for_status()
         time.sleep(5.0)  # what the restore left to free
         found = measure(started, browser, options.rounds, options.rest)

@@ -89,12 +89,12 @@ class Cluster:
 
 
 @contextmanager
-def running(name: str, program: Sequence[str], folder: Path) -> Iterator[Cluster]:
+def running(name: str, program: Sequence[str], directory: Path) -> Iterator[Cluster]:
     ports = Ports.free()
     flags = ["-server", "-bootstrap-expect=3", "-retry-interval=1s", *(f"-retry-join={host}:{ports.serf_lan}" for host in HOSTS)]
     with ExitStack() as stack:
         for number, host in enumerate(HOSTS):
-            data = f"-data-dir={folder}/{name}{number}"
+            data = f"-data-dir={directory}/{name}{number}"
             stack.enter_context(running_consul(*flags, data, node=f"s{number}", host=host, ports=ports, ready=None, program=program))
         cluster = Cluster(ports.http, ports.dns)
         eventually(lambda: all(cluster.answers(server, "consul") == 3 for server in range(3)), READY_WITHIN_S, f"{name} is up")
@@ -148,9 +148,9 @@ def main() -> int:
     rows.add_option(parser)
     options = parser.parse_args()
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         programs = {"rostra": rostra_command(), **({"consul": [options.consul]} if options.consul else {})}
-        clusters = {name: stack.enter_context(running(name, program, folder)) for name, program in programs.items()}
+        clusters = {name: stack.enter_context(running(name, program, directory)) for name, program in programs.items()}
         taken: dict[str, tuple[list[float], list[int]]] = {name: ([], []) for name in clusters}
         for number in range(options.rounds):
             for name, cluster in clusters.items():

@@ -46,9 +46,9 @@ class Etcd(Servers):
 
     name = "etcd"
 
-    def __init__(self, folder: Path, count: int, tls: TlsFiles | None = None) -> None:
+    def __init__(self, directory: Path, count: int, tls: TlsFiles | None = None) -> None:
         super().__init__(count)
-        self.folder = folder
+        self.directory = directory
         self.tls = tls
         self._peers = free_addresses(count)
         for number in range(count):
@@ -61,10 +61,10 @@ class Etcd(Servers):
     def start(self, number: int) -> None:
         scheme = "https" if self.tls else "http"
         cluster = ",".join(f"n{each}={scheme}://{peer}" for each, peer in enumerate(self._peers))
-        address, peer, folder = self.addresses[number], self._peers[number], self.folder / f"n{number}"
+        address, peer, directory = self.addresses[number], self._peers[number], self.directory / f"n{number}"
         flags: Mapping[str, str] = {
             "name": f"n{number}",
-            "data-dir": str(folder),
+            "data-dir": str(directory),
             "listen-client-urls": f"{scheme}://{address}",
             "advertise-client-urls": f"{scheme}://{address}",
             "listen-peer-urls": f"{scheme}://{peer}",

@@ -279,7 +279,7 @@ class Warm(Case):
 
 
 def _known() -> tuple[int, int, int]:
-    """The numbers of services, keys and folders."""
+    """The numbers of services, keys and directories."""
     return data.SERVICES, data.KEYS // 100, data.KEYS // 100
 
 
@@ -312,14 +312,14 @@ CASES: Final[Sequence[Case]] = (  # the cold ones first: the others ask for any 
     Cold("first health read, via client", Traffic.health, share=0.0012),
     Cold("first health read, via client, sequential", Traffic.health, connections=1, share=0.0004),
     Cold("KV reads, cold", Traffic.read_key, rate=True, share=0.007),
-    Cold("KV prefix reads, cold", Traffic.list_folder, rate=True, share=0.0028),
+    Cold("KV prefix reads, cold", Traffic.list_directory, rate=True, share=0.0028),
     Cold("KV reads, new connections, cold", _on_new_connection, rate=True, share=0.003),
     Cold("KV writes, cold", Traffic.write_key, rate=True, share=0.0015),
     Cold("mixed workload, cold", Traffic.mix, is_watched=True, share=0.002),
     Case("KV read, server", Traffic.read_key, at_leader=True, uniform=True),
     Case("KV read, server, gzip", with_gzip(Traffic.read_key), at_leader=True, uniform=True),
-    Case("KV prefix read, server", Traffic.list_folder, at_leader=True, uniform=True),
-    Case("KV prefix read, server, gzip", with_gzip(Traffic.list_folder), at_leader=True, uniform=True),
+    Case("KV prefix read, server", Traffic.list_directory, at_leader=True, uniform=True),
+    Case("KV prefix read, server, gzip", with_gzip(Traffic.list_directory), at_leader=True, uniform=True),
     Case("KV read, via client", Traffic.read_key, uniform=True),
     Case("KV read, via client, gzip", with_gzip(Traffic.read_key), uniform=True),
     Case("repeated health read, server", _repeated_health, at_leader=True),
@@ -332,14 +332,16 @@ CASES: Final[Sequence[Case]] = (  # the cold ones first: the others ask for any 
     Case("DNS, hot service, via client, `use_cache`", lambda traffic: traffic.dns(0), consul_settings=DNS_CACHE),
     Case("leader status", Traffic.status, rate=True),
     Warm("KV reads, warm", Traffic.read_key, rate=True, reads=[Traffic.read_key]),
-    Warm("KV prefix reads, warm", Traffic.list_folder, rate=True, reads=[Traffic.list_folder]),
+    Warm("KV prefix reads, warm", Traffic.list_directory, rate=True, reads=[Traffic.list_directory]),
     Warm("KV reads, new connections, warm", _on_new_connection, rate=True, reads=[Traffic.read_key]),
     Warm("KV writes, warm", Traffic.write_key, rate=True, reads=[Traffic.read_key]),
     Warm("DNS, 3,000 services, warm", Traffic.dns, rate=True, reads=[Traffic.dns]),
     Warm("health reads, warm", Traffic.health, rate=True, reads=[Traffic.health]),
     Case("DNS, hot service", lambda traffic: traffic.dns(0), rate=True),
     Case("health, 500 changing instances", Traffic.health_under_change, rate=True, background=changes),
-    Warm("mixed workload, warm", Traffic.mix, is_watched=True, reads=[Traffic.read_key, Traffic.list_folder, Traffic.health, Traffic.dns]),
+    Warm(
+        "mixed workload, warm", Traffic.mix, is_watched=True, reads=[Traffic.read_key, Traffic.list_directory, Traffic.health, Traffic.dns]
+    ),
 )
 MORE: Final[Sequence[Case]] = (
     Case("health, 300 instances, unique filters", Traffic.new_filter),

@@ -28,7 +28,7 @@ Samples = list[list[float]]
 
 
 def first_answer_ms(fleets: Sequence[Fleet]) -> Samples:
-    """Processor time from the start until a key was read. The first start, which creates the data folder, does not count."""
+    """Processor time from the start until a key was read. The first start, which creates the data directory, does not count."""
     samples: Samples = [[] for _ in fleets]
     for _ in range(STARTS + 1):
         for fleet, own in zip(fleets, samples, strict=True):

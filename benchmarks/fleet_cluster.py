@@ -86,18 +86,18 @@ def process_cpu_s(pid: int) -> float:
 
 
 @contextmanager
-def running_fleet(program: Program, folder: Path, network: str, stages: Stages = data.stages, *, access: bool = True) -> Iterator[Fleet]:
-    """The agents have the addresses ``network.N``. A folder that was filled before is used as it is."""
-    filled = folder / "filled"
+def running_fleet(program: Program, directory: Path, network: str, stages: Stages = data.stages, *, access: bool = True) -> Iterator[Fleet]:
+    """The agents have the addresses ``network.N``. A directory that was filled before is used as it is."""
+    filled = directory / "filled"
     if not filled.exists():
-        make_certificates(folder)
+        make_certificates(directory)
 
     def host(number: int) -> str:
         return f"{network}.{program.hosts + number}"
 
     def start(number: int, further: Mapping[str, object] | None = None) -> AbstractContextManager[Agent]:
-        file = folder / f"{number}.json"
-        file.write_text(json.dumps({**agent_settings(folder, number, [host(each) for each in range(3)], access), **(further or {})}))
+        file = directory / f"{number}.json"
+        file.write_text(json.dumps({**agent_settings(directory, number, [host(each) for each in range(3)], access), **(further or {})}))
         return running_consul(f"-config-file={file}", node=f"agent-{number}", host=host(number), ports=PORTS,
                               token=data.MANAGEMENT if access else "", ready=None, program=program.command)  # fmt: skip
 
@@ -113,9 +113,9 @@ def running_fleet(program: Program, folder: Path, network: str, stages: Stages =
         agents = [*(stack.enter_context(start(number)) for number in range(3)), client_stack.enter_context(start(3))]
         for agent in agents:
             eventually(lambda agent=agent: is_ready(agent), START_S, f"{program.name} at {agent.host} serves")  # type: ignore[misc]
-        tls = ssl.create_default_context(cafile=folder / "consul-agent-ca.pem")
+        tls = ssl.create_default_context(cafile=directory / "consul-agent-ca.pem")
         tls.check_hostname = False
-        fleet = Fleet(program, folder, agents, tls, access, start, restart_client)
+        fleet = Fleet(program, directory, agents, tls, access, start, restart_client)
         if not filled.exists():
             for name, requests in stages():
                 if access or name not in data.ACCESS_STAGES:
@@ -135,27 +135,27 @@ def is_ready(agent: Agent) -> bool:
     return knows_token and len(agent.get("/v1/status/peers")) == 3 and bool(agent.get("/v1/health/node/agent-3"))
 
 
-def make_certificates(folder: Path) -> None:
-    shutil.rmtree(folder, ignore_errors=True)  # of a run that was stopped
-    folder.mkdir(parents=True)
+def make_certificates(directory: Path) -> None:
+    shutil.rmtree(directory, ignore_errors=True)  # of a run that was stopped
+    directory.mkdir(parents=True)
     for words in ("ca create", "cert create -server", "cert create -client"):
-        subprocess.run([sys.executable, "-m", "rostra", "tls", *words.split()], cwd=folder, check=True, capture_output=True)
+        subprocess.run([sys.executable, "-m", "rostra", "tls", *words.split()], cwd=directory, check=True, capture_output=True)
 
 
-def agent_settings(folder: Path, number: int, servers: list[str], access: bool) -> dict[str, object]:
+def agent_settings(directory: Path, number: int, servers: list[str], access: bool) -> dict[str, object]:
     """In the spelling that Consul 1.8 knows too."""
     kind = "server" if number < 3 else "client"
     acl = {"enabled": True, "default_policy": "deny", "tokens": dict.fromkeys(("master", "agent", "default"), data.MANAGEMENT)}
     return {
         **({"server": True, "bootstrap_expect": 3} if number < 3 else {}),
-        "data_dir": str(folder / str(number)),
+        "data_dir": str(directory / str(number)),
         "retry_join": servers,
         "retry_interval": "1s",
         "log_level": "warn",
         "encrypt": "Zm9yIGEgYmVuY2htYXJrIG9ubHksIG5vIHNlY3JldCE=",
-        "ca_file": str(folder / "consul-agent-ca.pem"),
-        "cert_file": str(folder / f"dc1-{kind}-consul-0.pem"),
-        "key_file": str(folder / f"dc1-{kind}-consul-0-key.pem"),
+        "ca_file": str(directory / "consul-agent-ca.pem"),
+        "cert_file": str(directory / f"dc1-{kind}-consul-0.pem"),
+        "key_file": str(directory / f"dc1-{kind}-consul-0-key.pem"),
         "verify_incoming_rpc": True,
         "verify_outgoing": True,
         "verify_server_hostname": True,

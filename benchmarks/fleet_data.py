@@ -21,7 +21,7 @@ SERVICE_SETS: Final = 5
 KEYS = 100_000
 TOKENS = 5000
 TEAMS: Final = 100
-"""Each has a policy, and a thousand keys in a hundred folders."""
+"""Each has a policy, and a thousand keys in a hundred directories."""
 QUERIES = 200
 TTL_CHECKS: Final = 50
 LARGE: Final = {"wide": 300, "changing": 500, "wide-health": NODES, "wide-catalog": NODES, "wide-checks": NODES}

@@ -23,11 +23,11 @@ def _zipf_sums(count: int) -> list[float]:
 
 
 class Names(NamedTuple):
-    """The numbers of the services, keys and folders that the next requests ask for. A folder has the number of its first key."""
+    """The numbers of the services, keys and directories that the next requests ask for. A directory has the number of its first key."""
 
     services: Iterator[int]
     keys: Iterator[int]
-    folders: Iterator[int]
+    directories: Iterator[int]
 
 
 class Traffic:
@@ -52,9 +52,9 @@ class Traffic:
         sums = _zipf_sums(count)
         return bisect.bisect(sums, self.rng.random() * sums[-1])
 
-    def drawn_names(self, services: int, keys: int, folders: int) -> Names:
+    def drawn_names(self, services: int, keys: int, directories: int) -> Names:
         """Endless draws among the first so many of each kind."""
-        return Names(*(map(self.draw, itertools.repeat(count)) for count in (services, keys, folders)))
+        return Names(*(map(self.draw, itertools.repeat(count)) for count in (services, keys, directories)))
 
     def http(self, method: str, target: str, body: Any = b"", *expected: bytes, team: int | None = None, token: int | None = None) -> Http:
         """With the number of a token, or with any token of ``team``."""
@@ -96,9 +96,9 @@ class Traffic:
         begins = b'"Value":"' + base64.b64encode(name.encode())
         return self.http("GET", f"/v1/kv/{name}{query}", b"", begins, team=number % TEAMS, token=token)
 
-    def list_folder(self) -> Http:
+    def list_directory(self) -> Http:
         """Ten keys."""
-        number = next(self.names.folders)
+        number = next(self.names.directories)
         name = data.key(number)
         return self.http("GET", f"/v1/kv/{name.rpartition('/')[0]}/?recurse", b"", name.encode(), team=number % TEAMS)
 
@@ -152,7 +152,7 @@ MIX: Final[dict[Draw, int]] = {
     Traffic.dns: 40,
     Traffic.health: 15,
     Traffic.read_key: 20,
-    Traffic.list_folder: 5,
+    Traffic.list_directory: 5,
     Traffic.renew: 6,
     Traffic.pass_check: 4,
     Traffic.write_key: 4,
@@ -185,13 +185,13 @@ def watched() -> tuple[list[int], list[int]]:
 def unasked_names() -> Names:
     """Each name once, in a fixed order, for the cold rows of one cluster.
 
-    The services are those after the first set. No key is in one of the folders, is watched, or was read to introduce a token.
+    The services are those after the first set. No key is in one of the directories, is watched, or was read to introduce a token.
     """
-    folders, taken = data.KEYS // 10, {*range(TEAMS), *watched()[1]}
-    listed = set(range(folders // 2, folders)) - {key % folders for key in taken}
+    directories, taken = data.KEYS // 10, {*range(TEAMS), *watched()[1]}
+    listed = set(range(directories // 2, directories)) - {key % directories for key in taken}
     kinds = (
         list(range(data.SERVICES, data.SERVICE_SETS * data.SERVICES)),
-        [key for key in range(data.KEYS) if key % folders < folders // 2 and key not in taken],
+        [key for key in range(data.KEYS) if key % directories < directories // 2 and key not in taken],
         sorted(listed),
     )
     for numbers in kinds:

@@ -121,12 +121,25 @@ def measure_core(members: int, seconds: float) -> None:
 # One real member
 
 
-def rostra_command(port: int, folder: str) -> list[str]:
+def rostra_command(port: int, directory: str) -> list[str]:
     """The role gossip, alone."""
     program = [str(Path(sys.executable).with_name("rostra"))]
     if not Path(program[0]).exists():
         program = [sys.executable, "-c", "import sys; from rostra.cli.main import main; sys.exit(main())"]
-    return [*program, "gossip", "-node", "target", "-bind", TARGET, "-serf-lan-port", str(port), "-data-dir", folder, "-log-level", "warn"]
+    return [
+        *program,
+        "gossip",
+        "-node",
+        "target",
+        "-bind",
+        TARGET,
+        "-serf-lan-port",
+        str(port),
+        "-data-dir",
+        directory,
+        "-log-level",
+        "warn",
+    ]
 
 
 def serf_command(program: str, port: int) -> list[str]:
@@ -184,7 +197,7 @@ def measure_member(
     command: Callable[[int, str], Sequence[str]], members: int, seconds: float, churn_s: float, seed: int
 ) -> dict[str, float]:
     port = free_port()
-    with tempfile.TemporaryDirectory() as folder, running(command(port, folder), port) as started:
+    with tempfile.TemporaryDirectory() as directory, running(command(port, directory), port) as started:
         process = psutil.Process(started.pid)
         time.sleep(2.0)
         alone = mebibytes(process)
@@ -341,7 +354,7 @@ def main() -> int:
     serfs: dict[str, float] = {}
     if options.serf:
         serfs = measure_member(
-            lambda port, folder: serf_command(options.serf, port), options.members, options.seconds, options.churn, options.seed
+            lambda port, directory: serf_command(options.serf, port), options.members, options.seconds, options.churn, options.seed
         )
     rows.write(options.json, [_row(what, value, serfs.get(what), options.members) for what, value in ours.items()])
     print(f"\n### One member of a pool of {options.members}, {options.seconds:g} s each\n")

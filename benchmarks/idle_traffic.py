@@ -60,14 +60,14 @@ class Cluster:
 @contextmanager
 def started(program: Program) -> Iterator[Cluster]:
     """Runs a cluster in which each agent has been used once."""
-    with tempfile.TemporaryDirectory() as folder, Lan([*SERVERS, *CLIENTS]).running() as lan, ExitStack() as stack:
+    with tempfile.TemporaryDirectory() as directory, Lan([*SERVERS, *CLIENTS]).running() as lan, ExitStack() as stack:
         agents = {}
         for name, host in lan.hosts.items():
-            words = ["agent", f"-node={name}", f"-bind={host.address}", f"-client={host.client_address}", f"-data-dir={folder}/{name}"]
+            words = ["agent", f"-node={name}", f"-bind={host.address}", f"-client={host.client_address}", f"-data-dir={directory}/{name}"]
             words += [f"-retry-join={lan.hosts[SERVERS[0]].address}", "-retry-interval=1s", "-hcl=disable_update_check = true"]
             if name in SERVERS:
                 words += ["-server", f"-bootstrap-expect={len(SERVERS)}"]
-            agents[name] = Running(host.program(program), Path(folder), words)
+            agents[name] = Running(host.program(program), Path(directory), words)
             stack.callback(agents[name].kill)
         for host in lan.hosts.values():
             _ask(host, "PUT", "kv/used")

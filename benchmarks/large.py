@@ -29,9 +29,9 @@ Step = Callable[[], Iterator[Row]]
 class Large:
     """Each step starts what it needs, so any of them can run alone, or after one that has failed."""
 
-    def __init__(self, programs: Sequence[Program], folder: Path, network: str, scale: float, stack: ExitStack) -> None:
+    def __init__(self, programs: Sequence[Program], directory: Path, network: str, scale: float, stack: ExitStack) -> None:
         self._programs = programs
-        self._folder = folder
+        self._directory = directory
         self._network = network
         self._scale = scale
         self._stack = stack
@@ -58,7 +58,7 @@ class Large:
         }
 
     def _new_server(self, program: Program, number: int) -> Server:
-        server = Server(program, self._folder, self._network, number)
+        server = Server(program, self._directory, self._network, number)
         self._stack.callback(server.stop)
         return server
 

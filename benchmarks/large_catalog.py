@@ -20,7 +20,7 @@ TEAMS: Final = ("checkout", "search", "billing", "media", "fraud", "maps", "mail
 FAILING: Final = 0.002
 """Of all checks. Half as many have a warning."""
 WIDE: Final = "wide"
-FOLDERS: Final = 10
+DIRECTORIES: Final = 10
 """The keys are spread evenly over so many prefixes."""
 VALUE_BYTES: Final = 100
 IN_TRANSACTION: Final = 64
@@ -50,7 +50,7 @@ def service_name(number: int) -> str:
 
 
 def key_name(number: int) -> str:
-    return f"{number % FOLDERS}/{number:07}"
+    return f"{number % DIRECTORIES}/{number:07}"
 
 
 def addresses_of(size: Size, service: int) -> frozenset[bytes]:
@@ -92,7 +92,7 @@ def _registrations(size: Size) -> Iterator[Registration]:
 
 
 def _keys(size: Size) -> Iterator[Transaction]:
-    numbers = sorted(range(size.keys), key=lambda number: number % FOLDERS)
+    numbers = sorted(range(size.keys), key=lambda number: number % DIRECTORIES)
     for first in range(0, size.keys, IN_TRANSACTION):
         names = [key_name(number).encode() for number in numbers[first : first + IN_TRANSACTION]]
         yield Transaction(tuple(KeyOperation(KeyVerb.SET, name, name.ljust(VALUE_BYTES, b"v")) for name in names))

@@ -15,7 +15,7 @@ from urllib.parse import quote
 import grpc
 from fleet_data import http
 from fleet_load import Dns, Http, Request, WrongAnswer, send_all
-from large_catalog import FOLDERS, TEAMS, WIDE, Size, addresses_of, key_name, node_name, service_name
+from large_catalog import DIRECTORIES, TEAMS, WIDE, Size, addresses_of, key_name, node_name, service_name
 from large_grpc import GrpcList, grpc_lists
 from large_server import Server
 
@@ -60,10 +60,10 @@ def lists(size: Size) -> list[List | GrpcList]:
         List("/v1/health/state/passing", b'"CheckID"', checks * 9 // 10, compared=True),
         List("/v1/health/state/critical"),
         List("/v1/internal/ui/services", b'"ChecksPassing"', size.services, compared=True),
-        List("/v1/kv/1/?recurse", b'"Key"', size.keys // FOLDERS, compared=True),
+        List("/v1/kv/1/?recurse", b'"Key"', size.keys // DIRECTORIES, compared=True),
         List("/v1/kv/?recurse", b'"Key"', size.keys, compared=True),
         List("/v1/kv/?keys", b"/", size.keys, compared=True),
-        List("/v1/kv/?keys&separator=/", b"/", FOLDERS),
+        List("/v1/kv/?keys&separator=/", b"/", DIRECTORIES),
         List(f"/v1/catalog/node/{node}", b'"Port"', size.instances // size.nodes),
         List(f"/v1/catalog/node-services/{node}", b'"Port"', size.instances // size.nodes),
         List(f"/v1/health/node/{node}", b'"CheckID"', size.instances // size.nodes),

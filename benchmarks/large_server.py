@@ -53,19 +53,19 @@ class Cost:
 class Server:
     """It keeps its address from one start to the next."""
 
-    def __init__(self, program: Program, folder: Path, network: str, number: int) -> None:
+    def __init__(self, program: Program, directory: Path, network: str, number: int) -> None:
         self.name = program.name
         self.is_ours = program.name == "rostra"
         self.door = Door(f"{network}.{program.hosts + number}", PORTS.http, HTTPS, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
         self._node = f"{program.name}-{number}"
-        self._folder = folder / self._node
-        self._filled = folder / f"{self._node}-filled"
+        self._directory = directory / self._node
+        self._filled = directory / f"{self._node}-filled"
         self._command = program.command
         self._agent: Agent | None = None
         self._running = ExitStack()
         if self.is_ours:
             python = Path(program.command[0]).with_name("python")
-            self._command = [str(python), str(Path(__file__).with_name("timed_agent.py")), str(self._folder / "clock")]
+            self._command = [str(python), str(Path(__file__).with_name("timed_agent.py")), str(self._directory / "clock")]
 
     @property
     def agent(self) -> Agent:
@@ -74,7 +74,7 @@ class Server:
 
     @property
     def clock(self) -> Clock:
-        return Clock(self.agent.process.pid, self._folder / "clock")
+        return Clock(self.agent.process.pid, self._directory / "clock")
 
     @property
     def is_running(self) -> bool:
@@ -83,13 +83,13 @@ class Server:
     def start(self, *more: str, join: Server | None = None, backup_every_s: int = 0) -> None:
         """Kills the server if it runs, and starts it: alone, or in the cluster of ``join``. It does not wait for an answer."""
         self.stop()
-        shutil.rmtree(self._folder, ignore_errors=True)
+        shutil.rmtree(self._directory, ignore_errors=True)
         if self._filled.exists():
-            shutil.copytree(self._filled, self._folder, ignore=shutil.ignore_patterns("*.sock"))
-        self._folder.mkdir(parents=True, exist_ok=True)
-        flags = [*SETTINGS, f"-data-dir={self._folder / 'data'}", f"-retry-join={join.door.host}" if join else "-bootstrap", *more]
+            shutil.copytree(self._filled, self._directory, ignore=shutil.ignore_patterns("*.sock"))
+        self._directory.mkdir(parents=True, exist_ok=True)
+        flags = [*SETTINGS, f"-data-dir={self._directory / 'data'}", f"-retry-join={join.door.host}" if join else "-bootstrap", *more]
         if backup_every_s:
-            flags += [f"-backup-to={self._folder / 'backups'}", f'-hcl=backup {{ interval = "{backup_every_s}s" }}']
+            flags += [f"-backup-to={self._directory / 'backups'}", f'-hcl=backup {{ interval = "{backup_every_s}s" }}']
         running = running_consul(*flags, node=self._node, host=self.door.host, ports=PORTS, ready=None, program=self._command)
         self._agent = self._running.enter_context(running)
 
@@ -117,7 +117,7 @@ class Server:
             eventually(lambda: self.raft("last_snapshot_index") >= restored_at, START_S, "a snapshot has the restored data")
         self.stop()
         shutil.rmtree(self._filled, ignore_errors=True)
-        self._folder.rename(self._filled)
+        self._directory.rename(self._filled)
 
     async def ask(self, request: Http) -> Answer:
         """Sends the request on a new connection."""
@@ -135,11 +135,11 @@ class Server:
 
     def is_saving(self) -> bool:
         """Whether a scheduled backup is being written or verified."""
-        return any(self._folder.glob("backups/.*draft"))
+        return any(self._directory.glob("backups/.*draft"))
 
     def saved_at(self) -> int:
         """The Unix time at which the newest complete scheduled backup began, or 0."""
-        return max((named[1] for file in self._folder.glob("backups/*") if (named := prefix_and_time(file.name))), default=0)
+        return max((named[1] for file in self._directory.glob("backups/*") if (named := prefix_and_time(file.name))), default=0)
 
     def raft(self, figure: str) -> int:
         return int(self.agent.get("/v1/agent/self")["Stats"]["raft"][figure])

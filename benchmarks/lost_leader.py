@@ -55,17 +55,17 @@ class Database(Member):
         return settings
 
 
-def start_agents(stack: ExitStack, lan: Lan, folder: Path, contender: str) -> list[Agent]:
+def start_agents(stack: ExitStack, lan: Lan, directory: Path, contender: str) -> list[Agent]:
     """Returns the agents with the addresses at which they answer also during a fault."""
     ours, consul = programs()
     command = (ours if contender == page.OURS else consul).command
     timing = {"performance": {"raft_multiplier": 1}} if contender == page.TUNED else {}
     servers = [lan.hosts[name].address for name in NODES[:3]]
-    make_certificates(folder)
+    make_certificates(directory)
     agents = []
     for number, host in enumerate(lan.hosts.values()):
-        file = folder / f"{number}.json"
-        file.write_text(json.dumps(agent_settings(folder, number, servers, access=True) | timing))
+        file = directory / f"{number}.json"
+        file.write_text(json.dumps(agent_settings(directory, number, servers, access=True) | timing))
         running = running_consul(
             f"-config-file={file}", f"-client={host.client_address}", node=host.name, host=host.address, ports=PORTS,
             token=fleet_data.MANAGEMENT, ready=None, program=["ip", "netns", "exec", host.namespace, *command],
@@ -76,11 +76,11 @@ def start_agents(stack: ExitStack, lan: Lan, folder: Path, contender: str) -> li
     return agents
 
 
-def start_databases(stack: ExitStack, lan: Lan, folder: Path, clients: Sequence[Agent]) -> list[Database]:
+def start_databases(stack: ExitStack, lan: Lan, directory: Path, clients: Sequence[Agent]) -> list[Database]:
     """Returns the primary and its replica."""
     databases = []
     for client in clients:
-        databases.append(database := Database(folder, client.node, lan.own_address, client.http_address))
+        databases.append(database := Database(directory, client.node, lan.own_address, client.http_address))
         stack.callback(database.kill)
         database.start()
         eventually(partial(is_running, client), START_S, f"PostgreSQL runs on {client.node}")
@@ -126,11 +126,11 @@ def harm_leader(undo: ExitStack, lan: Lan, agents: Sequence[Agent], fault: str) 
 def run_trial(contender: str, fault: str, together: threading.Barrier) -> page.Trial:
     """No trial starts or stops its processes while another one measures."""
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lost-leader-", ignore_cleanup_errors=True)))
-        shutil.chown(folder, USER)
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lost-leader-", ignore_cleanup_errors=True)))
+        shutil.chown(directory, USER)
         lan = stack.enter_context(Lan(NODES).running())
-        agents = start_agents(stack, lan, folder / "agents", contender)
-        databases = start_databases(stack, lan, folder, agents[3:])
+        agents = start_agents(stack, lan, directory / "agents", contender)
+        databases = start_databases(stack, lan, directory, agents[3:])
         together.wait()
         if outage_s(databases, TIMES["loop_wait"] * (1 + random.random())):  # the fault comes at any point of Patroni's loop
             raise RuntimeError(f"{contender}: a write failed before the fault")

@@ -70,8 +70,8 @@ def _processor() -> str:
 
 
 def _commit() -> str:
-    folder = Path(__file__).parent
-    done = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=folder, capture_output=True, text=True, check=False)
+    directory = Path(__file__).parent
+    done = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=directory, capture_output=True, text=True, check=False)
     return f" ({done.stdout.strip()})" if done.returncode == 0 else ""
 
 

@@ -243,13 +243,15 @@ def verdict(agents: int, failures: Sequence[str], lateness_s: float) -> tuple[in
     return code, f"{word}: {'; '.join(failures)} ({simulator})"
 
 
-def run(fleet: Fleet, folder: Path, options: argparse.Namespace) -> tuple[int, str]:
+def run(fleet: Fleet, directory: Path, options: argparse.Namespace) -> tuple[int, str]:
     """Returns the verdict."""
     context, pipes = multiprocessing.get_context("spawn"), []
     with ExitStack() as stack:
         for _ in range(PROCESSES):
             ours, theirs = context.Pipe()
-            process = context.Process(target=serve, args=(theirs, [_address(server) for server in fleet.agents[:3]], folder, options.nice))
+            process = context.Process(
+                target=serve, args=(theirs, [_address(server) for server in fleet.agents[:3]], directory, options.nice)
+            )
             process.start()
             stack.callback(process.kill)
             theirs.close()
@@ -328,9 +330,9 @@ def main() -> int:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     program = Program("rostra", [str(Path(sys.executable).with_name("rostra"))], 81)
     with tempfile.TemporaryDirectory() as temporary:
-        folder = Path(temporary) / program.name
-        with running_fleet(program, folder, options.network, partial(stages, options.agents)) as fleet:
-            code, line = run(fleet, folder, options)
+        directory = Path(temporary) / program.name
+        with running_fleet(program, directory, options.network, partial(stages, options.agents)) as fleet:
+            code, line = run(fleet, directory, options)
     print(line)
     return code
 

@@ -1,8 +1,8 @@
 """Simulated client agents, in a few processes of their own.
 
 The product's ``compose`` builds each from the configuration of a client agent: views, local, dns and gateway. It has its own token, its own
-TLS connections, its own node, and one service with a check. Left out are the data folder, the listening sockets and the gossip role. So the
-leader keeps no check ``serfHealth`` for it, and nobody asks it over HTTP or DNS. A watcher waits in the hub like a blocking query, and
+TLS connections, its own node, and one service with a check. Left out are the data directory, the listening sockets and the gossip role. So
+the leader keeps no check ``serfHealth`` for it, and nobody asks it over HTTP or DNS. A watcher waits in the hub like a blocking query, and
 makes a default read now and then.
 """
 
@@ -110,15 +110,15 @@ def node_name(number: int) -> str:
     return f"simulated-{number}"
 
 
-def client_settings(folder: Path) -> Settings:
-    """Those of a client agent without gossip and ports. ``folder`` has the certificates."""
+def client_settings(directory: Path) -> Settings:
+    """Those of a client agent without gossip and ports. ``directory`` has the certificates."""
     text = f"""
-        data_dir = "{folder}"
+        data_dir = "{directory}"
         bind_addr = "127.0.0.1"
         ports {{ http = -1 dns = -1 grpc = -1 }}
-        ca_file = "{folder}/consul-agent-ca.pem"
-        cert_file = "{folder}/dc1-client-consul-0.pem"
-        key_file = "{folder}/dc1-client-consul-0-key.pem"
+        ca_file = "{directory}/consul-agent-ca.pem"
+        cert_file = "{directory}/dc1-client-consul-0.pem"
+        key_file = "{directory}/dc1-client-consul-0-key.pem"
         verify_outgoing = true
         verify_server_hostname = true
         acl {{ enabled = true default_policy = "deny" }}
@@ -226,10 +226,10 @@ class SimulatedAgent:
 class Group(logging.Handler):
     """The agents of one process. The benchmark calls its coroutines through ``serve``. It counts what its agents log of troubles."""
 
-    def __init__(self, servers: Sequence[str], folder: Path, tasks: asyncio.TaskGroup) -> None:
+    def __init__(self, servers: Sequence[str], directory: Path, tasks: asyncio.TaskGroup) -> None:
         super().__init__()
         self._gossip = Gossip(servers)  # type: ignore[abstract] # only what an agent calls by itself
-        self._settings = client_settings(folder)
+        self._settings = client_settings(directory)
         self._certificates = ProcessCertificates(self._settings.tls)
         self._tasks = tasks
         self._agents: list[SimulatedAgent] = []
@@ -318,12 +318,12 @@ class Group(logging.Handler):
         return self._warnings
 
 
-def serve(pipe: Connection, servers: list[str], folder: Path, niceness: int) -> None:
+def serve(pipe: Connection, servers: list[str], directory: Path, niceness: int) -> None:
     """Runs a ``Group`` until the process is killed. Each message has the name of a method and its arguments, and gets the result."""
 
     async def run() -> None:
         async with asyncio.TaskGroup() as tasks:
-            group = Group(servers, folder, tasks)
+            group = Group(servers, directory, tasks)
             logging.getLogger().addHandler(group)
             logging.getLogger("rostra.views").setLevel(logging.DEBUG)
             while True:

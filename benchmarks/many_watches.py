@@ -184,11 +184,11 @@ def main() -> int:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     over_http = min(options.watches, int(most_files * HTTP_SHARE) - OTHER_FILES) if most_files > 0 else options.watches
     with ExitStack() as stack:
-        folder, agents = Path(stack.enter_context(tempfile.TemporaryDirectory())), []
+        directory, agents = Path(stack.enter_context(tempfile.TemporaryDirectory())), []
         for number in range(1, SERVERS + 2):
-            settings = {"data_dir": str(folder / str(number)), "retry_interval": "1s", "limits": {"http_max_conns_per_client": 0}}
+            settings = {"data_dir": str(directory / str(number)), "retry_interval": "1s", "limits": {"http_max_conns_per_client": 0}}
             role = {"server": True, "bootstrap_expect": SERVERS} if number <= SERVERS else {}
-            (file := folder / f"{number}.json").write_text(json.dumps({**settings, **role, "retry_join": [f"{options.network}.1"]}))
+            (file := directory / f"{number}.json").write_text(json.dumps({**settings, **role, "retry_join": [f"{options.network}.1"]}))
             start = running_consul(f"-config-file={file}", node=f"agent-{number}", host=f"{options.network}.{number}", ports=PORTS,
                                    ready=None, program=[str(Path(sys.executable).with_name("rostra"))])  # fmt: skip
             agents.append(stack.enter_context(start))

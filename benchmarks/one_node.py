@@ -104,7 +104,7 @@ def rostra_dev() -> tuple[list[list[str]], int]:
     return dev_command(rostra_command())
 
 
-def rostra_roles(folder: str) -> tuple[list[list[str]], int]:
+def rostra_roles(directory: str) -> tuple[list[list[str]], int]:
     """The same six roles as processes of their own, durable."""
     http, dns, grpc, lan, wan, server = (free_port() for _ in range(6))
     own = {
@@ -125,7 +125,7 @@ def rostra_roles(folder: str) -> tuple[list[list[str]], int]:
         "dns": ["-dns-port", str(dns)],
         "gateway": ["-http-port", str(http), "-grpc-port", str(grpc)],
     }
-    return [[*rostra_command(), role, "-data-dir", folder, *own.get(role, [])] for role in ROLES], http
+    return [[*rostra_command(), role, "-data-dir", directory, *own.get(role, [])] for role in ROLES], http
 
 
 def consul_dev(program: str) -> tuple[list[list[str]], int]:
@@ -193,8 +193,8 @@ def main() -> int:
         if options.consul:
             commands, http = consul_dev(options.consul)
             samples.setdefault(PEER, []).append(measure(PEER, commands, http, [options.consul], options.idle))
-        with tempfile.TemporaryDirectory() as folder:
-            commands, http = rostra_roles(folder)
+        with tempfile.TemporaryDirectory() as directory:
+            commands, http = rostra_roles(directory)
             samples.setdefault(SIX, []).append(measure(SIX, commands, http, rostra_command(), options.idle))
     medians = {name: {what: statistics.median(each[what] for each in taken) for what in taken[0]} for name, taken in samples.items()}
     machine = f"Python {platform.python_version()}, {platform.machine()}, {psutil.cpu_count()} cores"

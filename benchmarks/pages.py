@@ -33,8 +33,8 @@ from row_names import (
 )
 from rows import CONSUL, Row
 
-FOLDER: Final = "docs/benchmarks/"
-SAMPLES: Final = f"{FOLDER}samples.json"
+DIRECTORY: Final = "docs/benchmarks/"
+SAMPLES: Final = f"{DIRECTORY}samples.json"
 PLOTS: Final = {OPEN: "open.svg", GUARDED: "guarded.svg", GRPC: "grpc.svg", ETCD: "etcd.svg", LARGE: "large.svg"}
 MARKED: Final = re.compile(r"(<!-- benchmarks -->\n).*?(<!-- end of benchmarks -->)", re.DOTALL)
 MISSING: Final = "not measured"
@@ -78,11 +78,11 @@ def read(root: Path) -> Report:
 def files(report: Report, root: Path) -> dict[str, str]:
     """Returns the text of each published file by its path. Text outside of the markers is taken from the pages in ``root``."""
     made = {SAMPLES: re.sub(r'(?=\{"name":)', "\n", msgspec.json.encode(report).decode()) + "\n"}
-    made |= {FOLDER + file: plots.ratios(_heading(name), report[name].rows) for name, file in PLOTS.items()}
+    made |= {DIRECTORY + file: plots.ratios(_heading(name), report[name].rows) for name, file in PLOTS.items()}
     patroni = lost_leader_page.read(root)
     texts = {
         "README.md": headlines(report),
-        f"{FOLDER}README.md": results(report),
+        f"{DIRECTORY}README.md": results(report),
         lost_leader_page.PAGE: _patroni(patroni),
         spring_page.PAGE: spring(spring_page.read(root)),
     }

@@ -62,7 +62,7 @@ class Cluster:
         if self._is_secure:
             words.append(f"-invite={server.invite()}")
         began = time.perf_counter()
-        running = Running(this_rostra(), site.folder, words)
+        running = Running(this_rostra(), site.directory, words)
         own.processes.append(running)
         _wait_for(lambda: self._answers(own, role), running)
         started_s, process = time.perf_counter() - began, psutil.Process(running.pid)
@@ -95,7 +95,7 @@ def _wait_for(answers: Callable[[], bool], running: Running) -> None:
 def measure(mode: str, role: str, pairs: int, rest_s: float) -> list[Row]:
     """Returns a row for each of the ``FIGURES``."""
     samples: dict[bool, list[Sequence[float]]] = {True: [], False: []}
-    with tempfile.TemporaryDirectory() as folder, site_in(Path(folder)) as site:
+    with tempfile.TemporaryDirectory() as directory, site_in(Path(directory)) as site:
         cluster = Cluster(site, rest_s, is_secure=mode == "secure")
         for number in range(pairs + 1):
             for is_replica in (True, False) if number % 2 else (False, True):

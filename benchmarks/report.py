@@ -99,18 +99,18 @@ class Run:
         """Returns what failed, and the rows that counted failures."""
         return [*self.part.problems, *(row.name for row in self.part.rows if row.name in FAILURE_COUNTS and row.value)]
 
-    def measure(self, chosen: Sequence[Program], folder: Path) -> None:
+    def measure(self, chosen: Sequence[Program], directory: Path) -> None:
         self.say(f"{self.name}: storing the data")
         with self.attempt("cluster setup"), ExitStack() as stack:
             special = {LARGE: self._measure_large, GRPC: self._measure_grpc, ETCD: self._measure_etcd, LAYOUTS: self._measure_layouts}
-            special.get(self.name, self._measure_fleets)(chosen, folder, stack)
+            special.get(self.name, self._measure_fleets)(chosen, directory, stack)
 
-    def _measure_layouts(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
+    def _measure_layouts(self, chosen: Sequence[Program], directory: Path, stack: ExitStack) -> None:
         """``-only`` selects layouts."""
         rounds, idle_s = (1, 1.0) if self.options.tiny else (layouts.ROUNDS, layouts.IDLE_S)
         for number, layout in enumerate(filter(partial(re.search, self.options.only), COMMANDS)):
             with self.attempt(layout), ExitStack() as running, ThreadPoolExecutor() as pool:
-                starts = [running_node(each, layout, folder / f"{each.name}{number}", self.options.network) for each in chosen]
+                starts = [running_node(each, layout, directory / f"{each.name}{number}", self.options.network) for each in chosen]
                 nodes = list(pool.map(running.enter_context, starts))
                 rows = _run(layouts.at_rest, layout, nodes, idle_s)
                 for node in nodes:
@@ -120,26 +120,26 @@ class Run:
                 for row in rows:
                     self.keep(row)
 
-    def _measure_large(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
-        large = Large(chosen, folder, self.options.network, self.options.scale, stack)
-        folder.mkdir()
-        large.fill(self.options.file or folder / "large.snap")
+    def _measure_large(self, chosen: Sequence[Program], directory: Path, stack: ExitStack) -> None:
+        large = Large(chosen, directory, self.options.network, self.options.scale, stack)
+        directory.mkdir()
+        large.fill(self.options.file or directory / "large.snap")
         for name, step in large.steps().items():
             if re.search(self.options.only, name):
                 with self.attempt(name):
                     for row in step():
                         self.keep(row)
 
-    def _start(self, chosen: Sequence[Program], folder: Path, stack: ExitStack, stages: Stages) -> list[fleet.Side]:
+    def _start(self, chosen: Sequence[Program], directory: Path, stack: ExitStack, stages: Stages) -> list[fleet.Side]:
         def start(program: Program) -> fleet.Side:
-            running = running_fleet(program, folder / program.name, self.options.network, stages, access=self.name != OPEN)
+            running = running_fleet(program, directory / program.name, self.options.network, stages, access=self.name != OPEN)
             return fleet.Side(stack.enter_context(running))
 
         with ThreadPoolExecutor() as pool:
             return list(pool.map(start, chosen))
 
-    def _measure_grpc(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
-        sides = self._start(chosen, folder, stack, grpc_cluster.stages)
+    def _measure_grpc(self, chosen: Sequence[Program], directory: Path, stack: ExitStack) -> None:
+        sides = self._start(chosen, directory, stack, grpc_cluster.stages)
         _run(_for_each, fleet.wait_until_idle, sides)
         self._run_benchmarks(self.grpc_benchmarks(sides))
         self._note_followers(sides)
@@ -151,11 +151,11 @@ class Run:
         yield from grpc_watches.benchmarks(sides, is_trial=self.options.tiny)
         yield from grpc_calls.benchmarks(sides)
 
-    def _measure_etcd(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
+    def _measure_etcd(self, chosen: Sequence[Program], directory: Path, stack: ExitStack) -> None:
         self.part.about["etcd"] = machine.etcd_version(os.environ["PATH"])
-        (ours,) = self._start(chosen[:1], folder, stack, etcd_kv.stages)
+        (ours,) = self._start(chosen[:1], directory, stack, etcd_kv.stages)
         files = ("consul-agent-ca.pem", "dc1-server-consul-0.pem", "dc1-server-consul-0-key.pem")
-        servers = etcd.Etcd(folder, fleet.SERVERS, etcd.TlsFiles(*(ours.fleet.directory / name for name in files)))
+        servers = etcd.Etcd(directory, fleet.SERVERS, etcd.TlsFiles(*(ours.fleet.directory / name for name in files)))
         stack.callback(servers.stop)
         theirs = etcd_kv.EtcdStore(servers)
         _run(theirs.fill)
@@ -168,8 +168,8 @@ class Run:
                 if re.search(self.options.only, name):
                     self._measure_row(name, unit, take, benchmark.baseline)
 
-    def _measure_fleets(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
-        sides = self._start(chosen, folder, stack, fleet_data.stages)
+    def _measure_fleets(self, chosen: Sequence[Program], directory: Path, stack: ExitStack) -> None:
+        sides = self._start(chosen, directory, stack, fleet_data.stages)
         _run(_for_each, fleet.prepare, sides)
         clients = fleet_agent.Clients([side.fleet for side in sides], stack, 1.0 if self.options.tiny else REST_S)
         clients.start()
@@ -258,25 +258,25 @@ async def _for_each(step: Callable[[fleet.Side], Coroutine[Any, Any, None]], sid
     await asyncio.gather(*map(step, sides))
 
 
-def install(folder: Path) -> Path:
+def install(directory: Path) -> Path:
     """Installs the wheel with its requirements and their bytecode, for this Python, and returns the command.
 
-    An editable install starts more slowly: it searches three folders for each module, and runs the ``.pth`` files of the tools.
+    An editable install starts more slowly: it searches three directories for each module, and runs the ``.pth`` files of the tools.
     """
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
-    pip = [sys.executable, "-m", "pip", "--python", str(folder / "bin/python")]
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", directory], check=True)
+    pip = [sys.executable, "-m", "pip", "--python", str(directory / "bin/python")]
     done = subprocess.run([*pip, "install", "--quiet", "--compile", str(ROOT)], capture_output=True, text=True, check=False)
     if done.returncode:
         raise SystemExit(f"{done.stderr}pip could not install rostra. It needs a package index, and must have version 22.3 or later.")
-    return folder / "bin/rostra"
+    return directory / "bin/rostra"
 
 
-def write(report: pages.Report, folder: Path) -> None:
+def write(report: pages.Report, directory: Path) -> None:
     for name, text in pages.files(report, ROOT).items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        partly = (folder / name).with_suffix(".new")
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        partly = (directory / name).with_suffix(".new")
         partly.write_text(text)
-        partly.replace(folder / name)
+        partly.replace(directory / name)
 
 
 def first_report(options: argparse.Namespace, about: dict[str, str]) -> pages.Report:
@@ -299,7 +299,7 @@ def first_report(options: argparse.Namespace, about: dict[str, str]) -> pages.Re
 
 def parse(words: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("-publish", action="store_true", help=f"write README.md and {pages.FOLDER}, not copies of them in -out")
+    parser.add_argument("-publish", action="store_true", help=f"write README.md and {pages.DIRECTORY}, not copies of them in -out")
     parser.add_argument("-out", type=Path, default=ROOT / "benchmarks/results", metavar="DIRECTORY")
     parser.add_argument("-only", default="", metavar="PATTERN", help="run only the rows, layouts, or steps of the large part, that match")
     parser.add_argument("-parts", nargs="+", choices=PARTS, default=list(PARTS), help="run only these parts; -publish keeps the others")
@@ -330,15 +330,15 @@ def main() -> int:
         del os.environ[name]  # they would change what the agents and commands do
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)  # for the watchers
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the agents are stopped
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         if not options.editable:
             print("installing rostra", flush=True)
-            ours = replace(ours, command=[str(install(Path(folder, "environment")))])
+            ours = replace(ours, command=[str(install(Path(directory, "environment")))])
         for word in options.parts:
             if not (options.only and options.publish):
                 report[PARTS[word]] = pages.Part(machine.describe(os.environ["PATH"]))
             run = Run(options, report, PARTS[word])
-            run.measure((ours, consul), Path(folder, word))
+            run.measure((ours, consul), Path(directory, word))
             failures += [f"FAILED: {run.name}: {what}" for what in run.failures()]
     print("", pages.headlines(report), *failures, sep="\n")
     return 1 if failures else 0

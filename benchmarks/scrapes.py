@@ -1,6 +1,6 @@
 """Processor time of a scrape of metrics, and the wait of other callers while one route is flooded: rostra beside Consul.
 
-Each program runs one server with a data folder, which has served some usual requests. The floods need ``wrk``.
+Each program runs one server with a data directory, which has served some usual requests. The floods need ``wrk``.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ def main() -> None:
     options = parser.parse_args()
     for program in programs():
         with (
-            TemporaryDirectory() as folder,
-            started(program, 0, [*FLAGS, f"-data-dir={folder}"]) as agent,
+            TemporaryDirectory() as directory,
+            started(program, 0, [*FLAGS, f"-data-dir={directory}"]) as agent,
             contextlib.closing(agent.connect()) as connection,
         ):
             wait_until_ready(agent)

@@ -244,11 +244,11 @@ async def fill(doors: Sequence[Agent], failures: Counter[str]) -> None:
     await asyncio.gather(*(services(Caller(agent, failures)) for agent in doors))
 
 
-def start(folder: Path, node: str, join: Ports, *flags: str, ports: Ports | None = None) -> AbstractContextManager[Agent]:
-    """An agent that keeps its data in ``folder``."""
+def start(directory: Path, node: str, join: Ports, *flags: str, ports: Ports | None = None) -> AbstractContextManager[Agent]:
+    """An agent that keeps its data in ``directory``."""
     tokens = dict.fromkeys(("initial_management", "agent", "default"), MANAGEMENT)
     settings = {
-        "data_dir": str(folder / node),
+        "data_dir": str(directory / node),
         "log_level": "warn",
         "retry_join": [f"127.0.0.1:{join.serf_lan}"],
         "retry_interval": "1s",
@@ -256,7 +256,7 @@ def start(folder: Path, node: str, join: Ports, *flags: str, ports: Ports | None
     }
     if node == "server1":
         settings["external_checks"] = {"enabled": True, "allow": ["127.64.0.0/10"], "token": MANAGEMENT}
-    file = folder / f"{node}.json"
+    file = directory / f"{node}.json"
     file.write_text(json.dumps(settings))
     program = [sys.executable, "-m", "rostra"]
     return running_consul(f"-config-file={file}", *flags, node=node, ports=ports, token=MANAGEMENT, ready=None, program=program)
@@ -277,22 +277,22 @@ def gateway_replica(server: Ports) -> Iterator[Agent]:
 
 
 @contextmanager
-def cluster(folder: Path) -> Iterator[list[Agent]]:
+def cluster(directory: Path) -> Iterator[list[Agent]]:
     """The servers, the replica, and last the client."""
     ports = [Ports.free() for _ in range(3)]
     with ExitStack() as stack:
-        starts = [start(folder, f"server{at}", ports[0], "-server", "-bootstrap-expect=3", ports=own) for at, own in enumerate(ports, 1)]
-        agents = [stack.enter_context(each) for each in (*starts, start(folder, "client", ports[0]))]
+        starts = [start(directory, f"server{at}", ports[0], "-server", "-bootstrap-expect=3", ports=own) for at, own in enumerate(ports, 1)]
+        agents = [stack.enter_context(each) for each in (*starts, start(directory, "client", ports[0]))]
         eventually(lambda: all(map(is_registered, agents)), GIVE_UP_S, "all agents are registered")
         yield [*agents[:-1], stack.enter_context(gateway_replica(ports[0])), agents[-1]]
 
 
-async def members(folder: Path, join: Ports, failures: Counter[str]) -> None:
+async def members(directory: Path, join: Ports, failures: Counter[str]) -> None:
     """Lets a new member join and leave, again and again."""
     ports = Ports.free()
     while True:
         await asyncio.sleep(MEMBER_S)
-        with start(folder, new_name(), join, ports=ports) as member:
+        with start(directory, new_name(), join, ports=ports) as member:
             try:
                 await asyncio.to_thread(eventually, partial(is_registered, member), ANSWER_S, "the new member is registered")
                 await Caller(member, failures).send("PUT /v1/agent/leave", None, MANAGEMENT)
@@ -301,7 +301,7 @@ async def members(folder: Path, join: Ports, failures: Counter[str]) -> None:
                 failures["member"] += 1
 
 
-async def soak(folder: Path, agents: Sequence[Agent], rounds: int, round_s: float, say: Callable[[str], None]) -> dict[str, list[Usage]]:
+async def soak(directory: Path, agents: Sequence[Agent], rounds: int, round_s: float, say: Callable[[str], None]) -> dict[str, list[Usage]]:
     """Runs the load. Returns the usage of each agent after the pause that ends each round."""
     processes = {agent.node: psutil.Process(agent.process.pid) for agent in agents}
     samples: dict[str, list[Usage]] = defaultdict(list)
@@ -310,7 +310,7 @@ async def soak(folder: Path, agents: Sequence[Agent], rounds: int, round_s: floa
     began, fills = time.monotonic(), 0
     say(f"{'minute':>6} {'names':>6} {'failed':>6}  " + "  ".join(f"{node:>23}" for node in processes))
     async with asyncio.TaskGroup() as tasks:
-        visits = tasks.create_task(members(folder, agents[0].ports, failures))
+        visits = tasks.create_task(members(directory, agents[0].ports, failures))
         for done in range(1, rounds + 1):
             await asyncio.gather(*(life_of_a_name(agent, failures) for agent in doors))
             await asyncio.gather(*(lives_of_virtual_nodes(agents[-2], failures) for _ in doors))

@@ -83,10 +83,10 @@ def main() -> None:
     if shutil.which("consul") is None:
         sys.exit("needs consul on PATH")
     samples: dict[str, list[Sample]] = {"rostra": [], "consul": []}
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         for _ in range(PAIRS):
             for name, fixture in (("rostra", ROSTRA), ("consul", CONSUL)):
-                samples[name].append(_measure(Path(folder), BODY + fixture))
+                samples[name].append(_measure(Path(directory), BODY + fixture))
                 print(name, samples[name][-1], file=sys.stderr)
     machine = describe(os.environ["PATH"])
     print(", ".join(f"{title} {machine[title]}" for title in ("machine", "system", "Python", "load before", "rostra", "Consul")))
@@ -96,18 +96,18 @@ def main() -> None:
         print(f"| {title} | {' | '.join(f'{figure:.2f} s' if figure >= 1 else f'{figure * 1000:.0f} ms' for figure in figures)} |")
 
 
-def _measure(folder: Path, text: str) -> Sample:
+def _measure(directory: Path, text: str) -> Sample:
     """Runs the tests in a new process, with no plugin but rostra's."""
-    (folder / "pytest.ini").write_text(SETTINGS)
-    (folder / "test_keys.py").write_text(text)
-    (folder / "conftest.py").write_text(TIMES)
+    (directory / "pytest.ini").write_text(SETTINGS)
+    (directory / "test_keys.py").write_text(text)
+    (directory / "conftest.py").write_text(TIMES)
     environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "rostra.testing.plugin"}
     before, started = _processor_s(), time.perf_counter()
     subprocess.run(
-        [sys.executable, "-m", "pytest"], cwd=folder, env=environment, stdout=subprocess.DEVNULL, check=True, timeout=RUN_LIMIT_S
+        [sys.executable, "-m", "pytest"], cwd=directory, env=environment, stdout=subprocess.DEVNULL, check=True, timeout=RUN_LIMIT_S
     )
     wall_s = time.perf_counter() - started
-    setups = json.loads((folder / "setups.json").read_text())
+    setups = json.loads((directory / "setups.json").read_text())
     return Sample(wall_s, _processor_s() - before, statistics.median(setups))
 
 

@@ -1,4 +1,4 @@
-"""Takes the pictures of the web console: ``python docs/pictures.py [FOLDER]``, with Chromium on PATH. The folder is ``docs/images``.
+"""Takes the pictures of the web console: ``python docs/pictures.py [DIRECTORY]``, with Chromium on PATH. The directory is ``docs/images``.
 
 It starts three servers on addresses of its own. Their clock is moved, so that the cluster in the pictures has a past of some days and each
 run shows the same times.
@@ -91,11 +91,11 @@ def main() -> None:
     images = Path(sys.argv[1]) if len(sys.argv) > 1 else IMAGES
     images.mkdir(exist_ok=True)
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="rostra-")))
-        clock = Clock(folder / "clock")
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="rostra-")))
+        clock = Clock(directory / "clock")
         clock.set(-7 * DAY_S)
         for number, host in enumerate(HOSTS, start=1):
-            stack.enter_context(server(folder, f"s{number}", host))
+            stack.enter_context(server(directory, f"s{number}", host))
         api = stack.enter_context(httpx.Client(base_url=f"http://{HOSTS[0]}:8500", timeout=START_LIMIT_S, trust_env=False))
         api.headers["X-Consul-Token"] = ROOT_TOKEN
         wait_for_servers(api)
@@ -140,13 +140,13 @@ class Clock:
         self._ahead[:] = struct.pack("d", NOW.timestamp() + from_now_s - time.time())
 
 
-def server(folder: Path, name: str, host: str) -> ExitStack:
+def server(directory: Path, name: str, host: str) -> ExitStack:
     """Runs a server until the end of the ``with`` block."""
     flags = (
         "agent", "-server", "-ui", "-bootstrap-expect=3", f"-node={name}", f"-bind={host}", f"-client={host}", f"-retry-join={HOSTS[0]}",
-        f"-data-dir={folder / name}", "-log-level=err", "-hcl", SETTINGS,
+        f"-data-dir={directory / name}", "-log-level=err", "-hcl", SETTINGS,
     )  # fmt: skip
-    process = subprocess.Popen([sys.executable, "-c", SERVER, str(folder / "clock"), *flags])
+    process = subprocess.Popen([sys.executable, "-c", SERVER, str(directory / "clock"), *flags])
     stack = ExitStack()
     stack.callback(process.wait)
     stack.callback(process.terminate)

@@ -1,1 +1,1 @@
-"""All tests. docs/architecture.md#source-tree names the folders."""
+"""All tests. docs/architecture.md#source-tree names the directories."""

@@ -129,7 +129,7 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    """Each worker of pytest-xdist imports the files of a folder from another one on, so that they share the work of compiling them."""
+    """Each worker of pytest-xdist imports the files of a directory from another one on, so that they share the work of compiling them."""
     report = yield
     if isinstance(collector, pytest.Directory) and report.result:
         worker, workers = os.environ.get("PYTEST_XDIST_WORKER", "gw0"), os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")

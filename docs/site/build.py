@@ -62,11 +62,11 @@ def mermaid_archive() -> Path:
         if not shutil.which("npm"):
             sys.exit(f"npm is needed to fetch Mermaid. Install it, or put Mermaid's package at {archive}.")
         cache.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=cache) as folder:
+        with tempfile.TemporaryDirectory(dir=cache) as directory:
             command = ["npm", "pack", "--loglevel=error", "--ignore-scripts", f"mermaid@{MERMAID_VERSION}"]
-            if subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, check=False).returncode:
+            if subprocess.run(command, cwd=directory, stdout=subprocess.DEVNULL, check=False).returncode:
                 sys.exit("npm could not fetch Mermaid.")
-            Path(folder, archive.name).replace(archive)
+            Path(directory, archive.name).replace(archive)
     if hashlib.sha256(archive.read_bytes()).hexdigest() != MERMAID_SHA256:
         sys.exit(f"{archive} has the wrong checksum. Remove it, and build again.")
     return archive
@@ -186,7 +186,7 @@ def main() -> None:
     out: Path = options.out.resolve()
     if options.repository and not re.match(r"https?://[^/]", options.repository):
         parser.error("-repository must begin with https:// or http://")
-    # MkDocs empties the folder.
+    # MkDocs empties the directory.
     if out.exists() and not (out / MERMAID_SCRIPT).exists() and (not out.is_dir() or any(out.iterdir())):
         parser.error(f"{out} is neither an empty folder nor an earlier build")
     repository = options.repository.rstrip("/").removesuffix(".git") if options.repository else None

@@ -20,7 +20,7 @@ For Python programs (docs/reference/python.md says what is public):
 ``testing``     a pytest plugin: agents, clusters and faults for tests
 
 ``extend_path`` finds the packages of the other source roots, ``gateway`` and ``proto``, which have no such file. In an installed rostra,
-all packages are in one folder, and no command pays for its import.
+all packages are in one directory, and no command pays for its import.
 """
 
 import os

@@ -30,22 +30,22 @@ PATIENT = "-hcl=gossip_lan { suspicion_mult = 100 }"
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """All tests of this folder are marked."""
+    """All tests of this directory are marked."""
     for item in items:
         if item.nodeid.startswith("tests/browser/"):
             item.add_marker("browser")
 
 
-def console_agent(folder: Path, *flags: str) -> Deployment:
+def console_agent(directory: Path, *flags: str) -> Deployment:
     """A dev agent at an address that the browser may reach."""
     ports = Ports.free(HOST)
     command = ["agent", "-dev", "-node=here", f"-bind={HOST}", f"-client={HOST}", *ports.flags(), *flags]
-    return Deployment(folder, "here", ports, {"agent": command}, address=HOST, client_host=HOST)
+    return Deployment(directory, "here", ports, {"agent": command}, address=HOST, client_host=HOST)
 
 
 @pytest.fixture(scope="package")
 def browser() -> Iterator[Browser]:
-    """One browser for this folder. Not for longer: while Playwright runs, no test of the same process can use asyncio."""
+    """One browser for this directory. Not for longer: while Playwright runs, no test of the same process can use asyncio."""
     program = find_browser()
     if program is None:
         pytest.skip("needs chromium on PATH, or ROSTRA_BROWSER")

@@ -1,4 +1,4 @@
-"""A secure cluster from the commands in cluster.md. Only addresses, ports, folders and timers differ."""
+"""A secure cluster from the commands in cluster.md. Only addresses, ports, directories and timers differ."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Cluster(NamedTuple):
 
 
 def arguments(command: str) -> list[str]:
-    """The words after ``rostra SUBCOMMAND``, without the data folder."""
+    """The words after ``rostra SUBCOMMAND``, without the data directory."""
     return shlex.split(command.replace("\\\n", "").replace("-data-dir /var/lib/rostra", ""))[2:]
 
 
@@ -41,9 +41,9 @@ def _in_guide(beginning: str, local: dict[str, str]) -> list[str]:
 def follow_guide(site: Site) -> Cluster:
     servers = [site.machine(f"server-{number}") for number in (1, 2, 3)]
     first, addresses = servers[0], ",".join(f"{each.host}:{site.admission_port}" for each in servers)
-    local = {"10.0.0.1,10.0.0.2,10.0.0.3": addresses, "8501": str(free_port()), "/var/lib/shared/backups": str(site.folder / "backups")}
+    local = {"10.0.0.1,10.0.0.2,10.0.0.3": addresses, "8501": str(free_port()), "/var/lib/shared/backups": str(site.directory / "backups")}
     first.cli("init", *_in_guide("rostra init", local))
-    site.token = token_in(site.folder / "work/secrets")
+    site.token = token_in(site.directory / "work/secrets")
     for server in servers:
         server.start(*_in_guide("rostra agent -init-from", local | {"0.0.0.0": server.host}))
     desk = site.machine("desk").start(*_in_guide("rostra agent -invite-file", local))
@@ -51,4 +51,4 @@ def follow_guide(site: Site) -> Cluster:
         machine.serves()
     eventually(lambda: len(first.voters()) == len(servers), SOON_S)
     console = re.findall("Console: +https://(.*)/ui/", first.cli("grant", *_in_guide("rostra grant", local)))[0]
-    return Cluster(site, first, desk, console, re.findall("TOKEN=(.*)", (site.folder / "work/alice.env").read_text())[0])
+    return Cluster(site, first, desk, console, re.findall("TOKEN=(.*)", (site.directory / "work/alice.env").read_text())[0])

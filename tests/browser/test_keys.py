@@ -225,7 +225,7 @@ def test_a_write_is_confirmed_although_the_next_read_fails(visitor: Visitor, sto
     assert stored.value(key) == b"new"
 
 
-def test_a_folder_with_many_keys_comes_in_windows_and_is_deleted_by_its_name(visitor: Visitor, stored: Stored) -> None:
+def test_a_directory_with_many_keys_comes_in_windows_and_is_deleted_by_its_name(visitor: Visitor, stored: Stored) -> None:
     visitor.allow(NOT_THERE)
     for number in range(201):
         stored.write(f"many/{number:03}/x", b"")

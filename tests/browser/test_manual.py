@@ -35,10 +35,10 @@ def build(root: Path, out: Path, *flags: str) -> subprocess.CompletedProcess[str
 
 @pytest.fixture(scope="module")
 def manual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    folder = tmp_path_factory.mktemp("manual")
-    built = build(ROOT, folder / "manual", "-repository", REPOSITORY)
+    directory = tmp_path_factory.mktemp("manual")
+    built = build(ROOT, directory / "manual", "-repository", REPOSITORY)
     assert built.returncode == 0, built.stderr
-    with ThreadingHTTPServer((HOST, 0), partial(SimpleHTTPRequestHandler, directory=folder)) as server:
+    with ThreadingHTTPServer((HOST, 0), partial(SimpleHTTPRequestHandler, directory=directory)) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield f"http://{HOST}:{server.server_port}/manual/"
         server.shutdown()
@@ -126,7 +126,7 @@ def test_a_missing_page_heading_or_source_file_fails_the_build(tmp_path: Path) -
     assert [name for name in ("no-page", "no-heading", "no-file") if name not in built.stderr] == []
 
 
-def test_a_folder_with_other_files_is_not_emptied(tmp_path: Path) -> None:
+def test_a_directory_with_other_files_is_not_emptied(tmp_path: Path) -> None:
     (tmp_path / "mine").touch()
     assert "neither an empty folder nor an earlier build" in build(ROOT, tmp_path).stderr
     assert (tmp_path / "mine").exists()

@@ -124,7 +124,7 @@ def test_an_invited_machine_has_its_policy_and_can_be_removed_without_a_new_key(
     visitor.click("Close")
     expect(page.locator("body")).not_to_contain_text(invitation)
 
-    (cluster.site.folder / "work/invite").write_text(invitation)
+    (cluster.site.directory / "work/invite").write_text(invitation)
     web = cluster.site.machine("web-1").start(*arguments(command), '-hcl=service { name = "web" }')
     eventually(lambda: server.dns.addresses("web.service.consul") == [web.host], SOON_S)
     expect(rows(visitor, "Members", "web-1")).to_contain_text(re.compile("alive.*client.*web-machines"), timeout=SOON_MS)
@@ -149,8 +149,8 @@ def test_an_invited_machine_has_its_policy_and_can_be_removed_without_a_new_key(
 
 def test_a_machine_that_is_removed_while_it_runs_gets_no_secret(visitor: Visitor, cluster: Cluster) -> None:
     site, server, desk = cluster.site, cluster.server, cluster.desk
-    dialog, before = visitor.page.get_by_role("dialog"), secrets_in(site.folder / "work/secrets")
-    old_invitation = (site.folder / "work/secrets/invite").read_text().strip()
+    dialog, before = visitor.page.get_by_role("dialog"), secrets_in(site.directory / "work/secrets")
+    old_invitation = (site.directory / "work/secrets/invite").read_text().strip()
     open_with(visitor, cluster.alice)
     expect(rows(visitor, "Secrets", "at least")).to_have_count(3)
     visitor.click(rows(visitor, "Members", server.name).get_by_role("button"))
@@ -177,7 +177,7 @@ def test_a_machine_that_is_removed_while_it_runs_gets_no_secret(visitor: Visitor
     assert {each["SealedTo"] for each in backups["Servers"]} == {backups["Key"]}
 
     server.cli("secrets", "export", "secrets")
-    present = secrets_in(site.folder / "work/secrets")
+    present = secrets_in(site.directory / "work/secrets")
     eventually(lambda: "it was removed" in desk.api.get("/v1/console/status", within_s=15).text, SOON_S, "it has asked, and was refused")
     assert "gossip key" in found_on(desk.data, before) & found_on(server.data, present)
     assert found_on(desk.data, present) == set()

@@ -97,7 +97,7 @@ def test_a_button_stays_what_it_is_when_the_rights_bring_another(visitor: Visito
     expect(deleted).to_be_focused()
 
 
-def test_a_deleted_key_is_found_from_its_folder_and_comes_back(visitor: Visitor, stored: Stored) -> None:
+def test_a_deleted_key_is_found_from_its_directory_and_comes_back(visitor: Visitor, stored: Stored) -> None:
     use(visitor, MANAGEMENT)
     page = visitor.page
     stored.write("shop/old/port", "80")

@@ -1,6 +1,6 @@
 """The Helm chart and the example's workloads on a real Kubernetes, and the Debian package under real systemd.
 
-No set has these tests: they run only if the command line names this folder.
+No set has these tests: they run only if the command line names this directory.
 
 ``install``        a script that installs the programs
 ``kubernetes``     the control plane, three nodes, and a machine outside

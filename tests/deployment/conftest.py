@@ -18,9 +18,9 @@ from .packages import HELM, IMAGE, chart_values
 def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     with pytest.MonkeyPatch.context() as patch:
         if "ROSTRA_RELEASE" not in os.environ:
-            folder = tmp_path_factory.mktemp("release")
+            directory = tmp_path_factory.mktemp("release")
             patch.setenv("PATH", f"{Path(sys.executable).parent}:{HELM.parent}", prepend=":")
-            subprocess.run([ROOT / "deploy/release", folder, "-image", IMAGE], check=True)
-            assert chart_values(folder)["image"]["repository"] == IMAGE
-            patch.setenv("ROSTRA_RELEASE", str(folder))  # for the pytest in the namespaces
+            subprocess.run([ROOT / "deploy/release", directory, "-image", IMAGE], check=True)
+            assert chart_values(directory)["image"]["repository"] == IMAGE
+            patch.setenv("ROSTRA_RELEASE", str(directory))  # for the pytest in the namespaces
         yield Path(os.environ["ROSTRA_RELEASE"]).resolve()

@@ -48,7 +48,7 @@ KERNEL_SETTINGS: Final = {"kernel/panic": 10, "kernel/panic_on_oops": 1, "vm/ove
 class Machine:
     name: str
     address: str
-    folder: Path
+    directory: Path
     enter: tuple[str, ...] = ()
     """The command that runs another one on this machine."""
 
@@ -61,13 +61,13 @@ class Machine:
         return done.stdout
 
     def start(self, *command: str | Path) -> None:
-        """Starts a daemon, in its own session. It ends with the namespaces, and logs to the machine's folder."""
-        log = self.folder / f"{Path(command[0]).name}.log"
+        """Starts a daemon, in its own session. It ends with the namespaces, and logs to the machine's directory."""
+        log = self.directory / f"{Path(command[0]).name}.log"
         self.run("sh", "-c", 'setsid "$@" >>"$0" 2>&1 &', log, *command)
 
     def write(self, name: str, content: object) -> Path:
         """Writes text as it is, and anything else as JSON."""
-        path = self.folder / name
+        path = self.directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(content if isinstance(content, str) else json.dumps(content))
         return path
@@ -76,11 +76,11 @@ class Machine:
 class Kubernetes:
     """Sets ``KUBECONFIG`` and ``PATH``, so that commands of a guide run as they are."""
 
-    def __init__(self, folder: Path, runtime: Path) -> None:
-        self.control = Machine("control", BRIDGE, folder)
-        self._kubeconfig = folder / "kubeconfig"
+    def __init__(self, directory: Path, runtime: Path) -> None:
+        self.control = Machine("control", BRIDGE, directory)
+        self._kubeconfig = directory / "kubeconfig"
         search_path = f"{Path(sys.executable).parent}:{BINARIES}:{UNPACKED}/usr/bin:{os.environ['PATH']}"
-        os.environ.update(KUBECONFIG=str(self._kubeconfig), HOME=str(folder), PATH=search_path)
+        os.environ.update(KUBECONFIG=str(self._kubeconfig), HOME=str(directory), PATH=search_path)
         self.control.run("sh", "-ec", f"ip link add machines type bridge; ip address add {BRIDGE}/24 dev machines; ip link set machines up")
         self._start_control_plane()
         self.nodes = [self._add_machine(f"node-{number}", number) for number in NODES]
@@ -88,7 +88,7 @@ class Kubernetes:
         for number, node in zip(NODES, self.nodes, strict=True):
             self._start_node(node, number, runtime)
             self.control.run("ip", "route", "add", f"10.244.{number}.0/24", "via", node.address)
-        self.load(_tools_image(folder))
+        self.load(_tools_image(directory))
         self.configure_dns()
         self._add_volumes()
         eventually(lambda: len(self.get("nodes")["items"]) == len(NODES), 120, "the nodes register")
@@ -112,7 +112,7 @@ class Kubernetes:
     def configure_dns(self, blocks: str = "", *, cache_s: int = 0) -> None:
         """Adds blocks to the Corefile, or a cache. CoreDNS runs on the first node, from which it reaches the addresses of Services."""
         node = self.nodes[0]
-        is_running = (node.folder / "Corefile").exists()
+        is_running = (node.directory / "Corefile").exists()
         records = f"kubernetes cluster.local {{\n kubeconfig {self._kubeconfig} test\n ttl {cache_s or 5}\n }}"
         cache = f"cache {cache_s}" if cache_s else ""
         zone = f".:53 {{\n errors\n reload 2s 1s\n {records}\n {cache}\n}}\n"
@@ -133,7 +133,7 @@ class Kubernetes:
             "clusters": [{"name": "test", "cluster": {"server": f"https://{BRIDGE}:6443", "certificate-authority": str(trusted)}}],
             "users": [{"name": "admin", "user": {"token": "token-of-admin"}}],
         })  # fmt: skip
-        control.start("etcd", f"--data-dir={control.folder}/etcd")
+        control.start("etcd", f"--data-dir={control.directory}/etcd")
         control.start(
             "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--advertise-address={BRIDGE}", f"--tls-cert-file={certificate}",
             f"--tls-private-key-file={key}", f"--token-auth-file={tokens}", "--authorization-mode=RBAC",
@@ -143,22 +143,22 @@ class Kubernetes:
         eventually(lambda: self.kubectl("get", "--raw=/readyz"), 120, "the API server is ready")
         alone = (f"--kubeconfig={self._kubeconfig}", "--leader-elect=false", "--secure-port=0")
         control.start(
-            "kube-controller-manager", *alone, f"--root-ca-file={trusted}", f"--flex-volume-plugin-dir={control.folder}/plugins",
+            "kube-controller-manager", *alone, f"--root-ca-file={trusted}", f"--flex-volume-plugin-dir={control.directory}/plugins",
             "--use-service-account-credentials",  # as with kubeadm
         )  # fmt: skip
         control.start("kube-scheduler", *alone)
 
     def _add_machine(self, name: str, number: int) -> Machine:
-        folder = self.control.folder / name
+        directory = self.control.directory / name
         for private in ("lib", "log"):
-            (folder / private).mkdir(parents=True)
+            (directory / private).mkdir(parents=True)
         holder = self.control.run("unshare", "--net", "--mount", "--uts", "sh", "-c", "sleep infinity >/dev/null 2>&1 & echo $!").strip()
-        machine = Machine(name, f"192.0.2.{number}", folder, ("nsenter", f"--target={holder}", "--net", "--mount", "--uts"))
+        machine = Machine(name, f"192.0.2.{number}", directory, ("nsenter", f"--target={holder}", "--net", "--mount", "--uts"))
         self.control.run("ip", "link", "add", name, "up", "master", "machines", "type", "veth", "peer", "eth0", "netns", holder)
         routes = [f"ip route add 10.244.{other}.0/24 via 192.0.2.{other}" for other in NODES if other != number]
         machine.run("sh", "-e", stdin="\n".join([
             f"hostname {name}",
-            f"mount --bind {folder}/lib /var/lib; mount --bind {folder}/log /var/log; mount -t tmpfs run /run; mount --make-rshared /",
+            f"mount --bind {directory}/lib /var/lib; mount --bind {directory}/log /var/log; mount -t tmpfs run /run; mount --make-rshared /",
             f"ip link set lo up; ip link set eth0 up; ip address add {machine.address}/24 dev eth0; ip route add default via {BRIDGE}",
             *routes,
         ]))  # fmt: skip
@@ -189,7 +189,7 @@ class Kubernetes:
             "cgroupsPerQOS": False, "enforceNodeAllocatable": [], "failSwapOn": False, "oomScoreAdj": 0,
             "evictionHard": {"nodefs.available": "0%"}, "imageGCHighThresholdPercent": 100, "localStorageCapacityIsolation": False,
             "clusterDomain": "cluster.local", "clusterDNS": [self.nodes[0].address], "resolvConf": "",
-            "volumePluginDir": str(node.folder / "plugins"),
+            "volumePluginDir": str(node.directory / "plugins"),
         })  # fmt: skip
         kubeconfig = f"--kubeconfig={self._kubeconfig}"
         node.start("kubelet", kubeconfig, f"--config={kubelet}", f"--node-ip={node.address}", "--housekeeping-interval=60s")
@@ -204,7 +204,7 @@ class Kubernetes:
         for node in self.nodes:
             here = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node.name]}]}
             for number in range(VOLUMES_PER_NODE):
-                path = node.folder / f"volume-{number}"
+                path = node.directory / f"volume-{number}"
                 path.mkdir()
                 objects.append({
                     "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": f"{node.name}-{number}"},
@@ -214,7 +214,7 @@ class Kubernetes:
         self.apply(*objects)
 
 
-def _tools_image(folder: Path) -> Path:
+def _tools_image(directory: Path) -> Path:
     """Writes ``TOOLS`` in the format of ``docker save``."""
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as files:
@@ -228,9 +228,9 @@ def _tools_image(folder: Path) -> Path:
     }
     manifest = [{"Config": "image.json", "RepoTags": [TOOLS], "Layers": ["layer.tar"]}]
     parts = {"layer.tar": layer.getvalue(), "image.json": json.dumps(image).encode(), "manifest.json": json.dumps(manifest).encode()}
-    with tarfile.open(folder / "tools.tar", "w") as archive:
+    with tarfile.open(directory / "tools.tar", "w") as archive:
         for name, content in parts.items():
             entry = tarfile.TarInfo(name)
             entry.size = len(content)
             archive.addfile(entry, io.BytesIO(content))
-    return folder / "tools.tar"
+    return directory / "tools.tar"

@@ -29,7 +29,7 @@ class Machine:
     """The ID of its systemd, as the test sees it."""
 
     def run(self, script: str, *, fails: bool = False) -> str:
-        """Runs a script as root, in the folder that the machines share. Returns its output and its errors."""
+        """Runs a script as root, in the directory that the machines share. Returns its output and its errors."""
         command = ["nsenter", "--all", f"--target={self.pid}", "bash", "-euo", "pipefail", "-c", f"exec 2>&1; cd /mnt\n{script}"]
         done = subprocess.run(command, env=ENVIRONMENT, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
         assert (done.returncode != 0) == fails, f"{script}: {done.stdout}{done.stderr}"
@@ -50,10 +50,10 @@ def debian() -> Path:
 
 
 @contextmanager
-def booted(folder: Path, shared: Path) -> Iterator[Machine]:
-    """Runs a machine with the name of the new ``folder``."""
-    folder.mkdir()
-    with _control_group() as group, subprocess.Popen([*BOOT, debian(), folder, group, shared], stdin=subprocess.DEVNULL) as process:
+def booted(directory: Path, shared: Path) -> Iterator[Machine]:
+    """Runs a machine with the name of the new ``directory``."""
+    directory.mkdir()
+    with _control_group() as group, subprocess.Popen([*BOOT, debian(), directory, group, shared], stdin=subprocess.DEVNULL) as process:
         try:
             first = eventually(lambda: psutil.Process(process.pid).children()[0], 10)
             eventually(lambda: first.name() == "systemd", 30)  # until then, a command would see the files of the test's own machine
@@ -92,5 +92,5 @@ def _control_group() -> Iterator[Path]:
         yield group
     finally:
         eventually(lambda: "populated 0" in (group / "cgroup.events").read_text(), 30)
-        for folder in sorted(group.glob("**/"), reverse=True):
-            folder.rmdir()
+        for directory in sorted(group.glob("**/"), reverse=True):
+            directory.rmdir()

@@ -13,7 +13,7 @@ from tests.support.waiting import Stopwatch
 
 from ..interop.containers import image
 from ..interop.containers.podman import ENCLOSE, RUNC
-from ..interop.stack.isolation import in_namespaces, own_folder
+from ..interop.stack.isolation import in_namespaces, own_directory
 from . import scenes
 from .kubernetes import PROGRAMS, Kubernetes
 
@@ -29,7 +29,7 @@ def prepare() -> None:
 
 
 def play(*in_order: Callable[[scenes.Operator], None]) -> None:
-    cluster = Kubernetes(own_folder(), RUNC)
+    cluster = Kubernetes(own_directory(), RUNC)
     cluster.load(image.archive())
     operator = scenes.Operator(cluster)
     for scene in in_order:

@@ -31,14 +31,14 @@ CHANGE_S: Final = 60
 
 
 class Operator:
-    """Has a shell at the control plane, with ``secrets`` in its folder, and asks the agents on the nodes."""
+    """Has a shell at the control plane, with ``secrets`` in its directory, and asks the agents on the nodes."""
 
     def __init__(self, cluster: Kubernetes) -> None:
         self.cluster = cluster
-        self.secrets = cluster.control.folder / "secrets"
+        self.secrets = cluster.control.directory / "secrets"
 
     def shell(self, script: str) -> str:
-        return self.cluster.control.run("env", f"--chdir={self.cluster.control.folder}", "bash", "-ec", script).strip()
+        return self.cluster.control.run("env", f"--chdir={self.cluster.control.directory}", "bash", "-ec", script).strip()
 
     def ask(self, method: str, path: str, *, at: str = "", is_anonymous: bool = False, **request: Any) -> httpx.Response:
         """Sends a request to the agent of the first node, or to the URL ``at``."""

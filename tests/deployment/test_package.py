@@ -1,6 +1,6 @@
 """The files of ``deploy/release``, and its Debian package under real systemd.
 
-``ROSTRA_RELEASE`` names the folder of a release. Without it, the tests build one from the checkout, which must be clean.
+``ROSTRA_RELEASE`` names the directory of a release. Without it, the tests build one from the checkout, which must be clean.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from rostra.version import VERSION
 from tests.support.lock import not_locked
 from tests.support.waiting import Stopwatch, eventually
 
-from ..interop.stack.isolation import ROOT, in_namespaces, own_folder
+from ..interop.stack.isolation import ROOT, in_namespaces, own_directory
 from .machines import Machine, booted, debian, link
 from .packages import ADMIN, CURL, package, wait_until_serving
 
@@ -103,12 +103,12 @@ def assert_reloads(machine: Machine, unit: str) -> None:
 
 @partial(in_namespaces, prepare=debian)
 def test_the_package_from_installation_to_purge(release: Path) -> None:
-    folder = own_folder()
-    shared = folder / "shared"
+    directory = own_directory()
+    shared = directory / "shared"
     shared.mkdir()
     shutil.copy(package(release), shared / "rostra.deb")
     make_next_version(shared)
-    with booted(folder / "server", shared) as server, booted(folder / "client", shared) as client:
+    with booted(directory / "server", shared) as server, booted(directory / "client", shared) as client:
         cluster = Cluster(server, client)
         for scene in (
             an_installation_by_pip_is_not_overwritten,

@@ -20,8 +20,8 @@ import pytest
 from rostra.version import VERSION
 from tests.support.waiting import Stopwatch, eventually
 
-from ..interop.patroni.members import FOLDER as PATRONI
-from ..interop.stack.isolation import BINARIES, ROOT, in_namespaces, own_folder
+from ..interop.patroni.members import DIRECTORY as PATRONI
+from ..interop.stack.isolation import BINARIES, ROOT, in_namespaces, own_directory
 from ..interop.stack.programs import QUIET
 from ..process.deploy.previous import LAST, commit_of
 from .machines import Machine, booted, debian, link
@@ -69,13 +69,13 @@ def last_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @partial(in_namespaces, prepare=debian)
 def test_vault_and_patroni_through_an_upgrade_and_ten_restarts(release: Path, last_package: Path) -> None:
-    folder = own_folder()
-    shared = folder / "shared"
+    directory = own_directory()
+    shared = directory / "shared"
     shutil.copytree(next(PATRONI.glob("lib/*/site-packages")), shared / "patroni")
     for name, file in {"old.deb": last_package, "new.deb": package(release), "vault": BINARIES / "vault"}.items():
         shutil.copy(file, shared / name)
     with ExitStack() as stack:
-        machines = [stack.enter_context(booted(folder / f"node-{number}", shared)) for number in range(1, 6)]
+        machines = [stack.enter_context(booted(directory / f"node-{number}", shared)) for number in range(1, 6)]
         *servers, first, second = machines
         link(*machines)
         start_cluster(servers, [first, second])

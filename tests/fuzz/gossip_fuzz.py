@@ -1,7 +1,7 @@
 """Coverage-guided fuzzing of everything that takes bytes from the gossip network, with atheris (see docs/contributing/tests.md).
 
-``gossip_fuzz.py FOLDER [-max_total_time=60 …]``: the corpus is kept in the folder, and begun with what real peers sent. Further options
-are libFuzzer's. An input that breaks something is left in a file, which is an option too: it is then run alone.
+``gossip_fuzz.py DIRECTORY [-max_total_time=60 …]``: the corpus is kept in the directory, and begun with what real peers sent. Further
+options are libFuzzer's. An input that breaks something is left in a file, which is an option too: it is then run alone.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ with atheris.instrument_imports(include=["rostra.gossip"]):
 
 
 def main() -> None:
-    folder = Path(sys.argv[1])
-    if not folder.is_file():
-        folder.mkdir(parents=True, exist_ok=True)
+    directory = Path(sys.argv[1])
+    if not directory.is_file():
+        directory.mkdir(parents=True, exist_ok=True)
         for number, seed in enumerate(seeds()):
-            (folder / f"seed-{number}").write_bytes(seed)
+            (directory / f"seed-{number}").write_bytes(seed)
     fuzzed = Fuzzed()
     atheris.Setup([sys.argv[0], f"-max_len={INPUT_BYTES_MAX}", *sys.argv[1:]], fuzzed.one_input)
     atheris.Fuzz()

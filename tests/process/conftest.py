@@ -122,12 +122,12 @@ def program() -> Program:
     return this_rostra()
 
 
-def _starter(folder: Path, make: Callable[..., Deployment]) -> Iterator[Start]:
+def _starter(directory: Path, make: Callable[..., Deployment]) -> Iterator[Start]:
     with ExitStack() as started:
         numbers = itertools.count()
 
         def start(*flags: str, **options: str) -> Deployment:
-            deployment = make(folder / f"node-{next(numbers)}", *flags, **options)
+            deployment = make(directory / f"node-{next(numbers)}", *flags, **options)
             started.callback(deployment.stop)
             deployment.start()
             return deployment

@@ -48,20 +48,20 @@ PROPERTY = "from hypothesis import given, strategies\n@given(strategies.none())\
 
 
 class Project:
-    def __init__(self, folder: Path, files: dict[str, str]) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, files: dict[str, str]) -> None:
+        self.directory = directory
         for name, text in files.items():
-            path = folder / "tests" / name
+            path = directory / "tests" / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
-        shutil.copy(TESTS / "conftest.py", folder / "tests")
-        shutil.copy(TESTS / "__init__.py", folder / "tests")
-        shutil.copytree(TESTS / "support", folder / "tests/support")
-        shutil.copy(TESTS.parent / "pyproject.toml", folder)
+        shutil.copy(TESTS / "conftest.py", directory / "tests")
+        shutil.copy(TESTS / "__init__.py", directory / "tests")
+        shutil.copytree(TESTS / "support", directory / "tests/support")
+        shutil.copy(TESTS.parent / "pyproject.toml", directory)
 
     def run(self, *command: str | Path, **variables: str) -> subprocess.CompletedProcess[str]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "REQUIRE_", "PYTHONFAULT"))}
-        return subprocess.run(command, cwd=self.folder, env=inherited | variables, capture_output=True, text=True, check=False)
+        return subprocess.run(command, cwd=self.directory, env=inherited | variables, capture_output=True, text=True, check=False)
 
     def third_party_tests(self, *options: str) -> int:
         return self.run(THIRD_PARTY_TESTS, "repeated", PYTEST, "tests", *options).returncode

@@ -46,7 +46,7 @@ def test_members_wan_shows_the_servers_of_all_datacenters(node: Deployment) -> N
 
 def test_members_status_takes_a_regular_expression_and_exits_2_without_a_match(node: Deployment) -> None:
     assert len(rows(node.cli("members", "-status=^al"))) == 2
-    done = node.program.run(node.folder, "members", f"-http-addr={node.http_address}", "-status=failed|left")
+    done = node.program.run(node.directory, "members", f"-http-addr={node.http_address}", "-status=failed|left")
     assert (done.returncode, done.stdout) == (2, "")
 
 
@@ -58,9 +58,9 @@ def test_members_as_json_is_what_the_api_says(node: Deployment) -> None:
 def test_the_agent_is_found_by_flag_and_by_variable_and_the_flag_goes_first(node: Deployment) -> None:
     nobody = f"{HOST}:1"
     for spelling in ("-http-addr=", "--http-addr=http://"):
-        done = node.program.run(node.folder, "members", spelling + node.http_address, env={"CONSUL_HTTP_ADDR": nobody})
+        done = node.program.run(node.directory, "members", spelling + node.http_address, env={"CONSUL_HTTP_ADDR": nobody})
         assert done.returncode == 0, done.stderr
-    done = node.program.run(node.folder, "members", env={"CONSUL_HTTP_ADDR": nobody})
+    done = node.program.run(node.directory, "members", env={"CONSUL_HTTP_ADDR": nobody})
     assert done.returncode == 1
     assert nobody in done.stderr
 
@@ -90,7 +90,7 @@ def test_join_joins_another_agent(start_dev: Start) -> None:
 
 
 def test_join_says_which_address_did_not_answer_and_exits_1(node: Deployment) -> None:
-    done = node.program.run(node.folder, "join", f"-http-addr={node.http_address}", f"{HOST}:1")
+    done = node.program.run(node.directory, "join", f"-http-addr={node.http_address}", f"{HOST}:1")
     assert done.returncode == 1
     assert f"{HOST}:1" in done.stderr
 

@@ -33,9 +33,9 @@ def example(name: str) -> Program:
     return Program([sys.executable, str(EXAMPLES / name)], {**this_rostra().environment, **CLOSED_PROXY})
 
 
-def run(name: str, folder: Path, *arguments: str) -> list[str]:
+def run(name: str, directory: Path, *arguments: str) -> list[str]:
     """The lines that it prints; it must succeed and complain of nothing."""
-    done = example(name).run(folder, *arguments)
+    done = example(name).run(directory, *arguments)
     assert (done.returncode, done.stderr) == (0, ""), done.stdout + done.stderr
     return done.stdout.splitlines()
 

@@ -55,15 +55,15 @@ LATE_PATHS = (
 )  # fmt: skip
 
 
-def installed_in(folder: Path) -> Program:
+def installed_in(directory: Path) -> Program:
     """An installation whose ``version.py`` a test may replace. All else in it is linked."""
-    (folder / "rostra").mkdir(parents=True)
+    (directory / "rostra").mkdir(parents=True)
     for root in dict.fromkeys(rostra.__path__):
         for entry in Path(root).iterdir():
-            place = folder / "rostra" / entry.name
+            place = directory / "rostra" / entry.name
             if entry.name != "__pycache__" and not place.exists():
                 (shutil.copy if entry.name == "version.py" else os.symlink)(entry, place)
-    return Program([sys.executable, "-c", START], {"PYTHONPATH": str(folder)})
+    return Program([sys.executable, "-c", START], {"PYTHONPATH": str(directory)})
 
 
 def loaded(machine: Machine, *packages: str) -> set[str]:
@@ -103,13 +103,13 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 def test_a_plain_client_loads_neither_servers_nor_what_it_has_not_used(site: Site) -> None:
     server = site.machine("server").start("-server", "-bootstrap")
-    site.program = installed_in(site.folder / "installed")
+    site.program = installed_in(site.directory / "installed")
     client = site.machine("client").start(f"-retry-join={server.host}:{site.ports.serf_lan}", "-retry-interval=1s").serves()
     assert not loaded(client, *OF_SERVERS, *AT_FIRST_USE, *NOT_NEEDED, *ONLY_FOR_TLS)
 
 
 def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_cannot(site: Site) -> None:
-    site.program = installed_in(site.folder / "installed")
+    site.program = installed_in(site.directory / "installed")
     server = site.first("server")
     client = site.machine("client").start(f"-invite={server.invite()}").serves()
     assert not loaded(client, *OF_SERVERS, *AT_FIRST_USE, *NOT_NEEDED)
@@ -124,7 +124,7 @@ def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_canno
     assert "Too many open files" in answer.text
     resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
-    version = site.folder / "installed" / "rostra" / "version.py"
+    version = site.directory / "installed" / "rostra" / "version.py"
     old = version.rename(version.with_suffix(".old"))
     version.write_text(old.read_text() + "# another one\n")
     for path in ("/ui/", "/v1/console/services", "/v1/operator/secrets"):

@@ -24,7 +24,7 @@ from .harness.running import Running
 pytestmark = pytest.mark.process
 
 
-def server_config(folder: Path) -> dict[str, Any]:
+def server_config(directory: Path) -> dict[str, Any]:
     """What that package documents as a server's configuration, with its own values."""
     names = ("dns", "http", "https", "serf_lan", "serf_wan", "server")
     return {
@@ -34,7 +34,7 @@ def server_config(folder: Path) -> dict[str, Any]:
         "performance": {"raft_multiplier": 1},
         "bootstrap": True,
         "server": True,
-        "data_dir": str(folder / "data"),
+        "data_dir": str(directory / "data"),
         "segments": None,
         "disable_update_check": True,
         "log_level": "debug",
@@ -58,13 +58,13 @@ def test_two_agents_start_as_consul_on_one_address(program: Program, tmp_path: P
     with ExitStack() as started:
         agents = []
         for config in configs:
-            folder = Path(config["data_dir"]).parent
-            folder.mkdir()
-            (folder / "config.json").write_text(json.dumps(config))
-            arguments = ["agent", "-config-file", str(folder / "config.json")]
+            directory = Path(config["data_dir"]).parent
+            directory.mkdir()
+            (directory / "config.json").write_text(json.dumps(config))
+            arguments = ["agent", "-config-file", str(directory / "config.json")]
             called_consul = Program([str(consul)], program.environment)
-            called_consul.environment_in(folder)
-            agents.append(Running(called_consul, folder, arguments))
+            called_consul.environment_in(directory)
+            agents.append(Running(called_consul, directory, arguments))
             started.callback(agents[-1].kill)
         for config in configs:
             try:

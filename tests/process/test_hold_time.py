@@ -37,10 +37,10 @@ NEED_A_LEADER = {
 
 
 @contextmanager
-def lonely(folder: Path, node: str, hold: str) -> Iterator[Deployment]:
+def lonely(directory: Path, node: str, hold: str) -> Iterator[Deployment]:
     """A server that waits for a second one."""
     hold_flag = f'-hcl=performance {{ rpc_hold_timeout = "{hold}" }}'
-    agent = durable_agent(folder / node, "-bootstrap=false", "-bootstrap-expect=2", hold_flag, node=node)
+    agent = durable_agent(directory / node, "-bootstrap=false", "-bootstrap-expect=2", hold_flag, node=node)
     try:
         agent.start_one("agent")
         eventually(lambda: agent.api.get("/v1/agent/members").is_success, 60.0, "the agent answers")

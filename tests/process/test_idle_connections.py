@@ -80,11 +80,11 @@ class Scene:
     """dc1 has a server of this version, one of the last, a client and a replica. The server of dc2 has its log on etcd.
     A secure server stands alone."""
 
-    def __init__(self, stack, folder, released):
+    def __init__(self, stack, directory, released):
         self.stack = stack
-        self.etcd = stack.enter_context(started(Etcd(folder / "etcd", 1)))
-        self.site = site = stack.enter_context(site_in(folder / "open"))
-        self.secure_site = stack.enter_context(site_in(folder / "secure"))
+        self.etcd = stack.enter_context(started(Etcd(directory / "etcd", 1)))
+        self.site = site = stack.enter_context(site_in(directory / "open"))
+        self.secure_site = stack.enter_context(site_in(directory / "secure"))
         self.https_port, self.metrics_port, self.door_port = free_port(), free_port(), free_port()
         self.server, self.old, self.client, self.far = (site.machine(name) for name in ("server", "old", "client", "far"))
         host, join = self.server.host, f"-retry-join={self.server.host}"
@@ -96,7 +96,7 @@ class Scene:
         site.program = released
         self.old.start("-server", join)
         self.secure = self.secure_site.first("secure", f"-https-port={self.https_port}")
-        self.replica = Replica(folder / "replica", ",".join(f"{each.host}:{site.ports.server}" for each in (self.server, self.old)))
+        self.replica = Replica(directory / "replica", ",".join(f"{each.host}:{site.ports.server}" for each in (self.server, self.old)))
         self.replica.start()
         stack.callback(self.replica.only.kill)
         self.sessions = {each: each.serves().api.put("/v1/session/create", {"TTL": "1h"}).json()["ID"] for each in site.machines}
@@ -107,7 +107,7 @@ class Scene:
         self.agents = [self.replica.only, *(process for each in (*site.machines, self.secure) for process in each.processes)]
 
     def _command(self, name, *words):
-        command = Running(prepared_rostra(), self.site.folder, [name, f"-http-addr={self.client.api.address}", *words])
+        command = Running(prepared_rostra(), self.site.directory, [name, f"-http-addr={self.client.api.address}", *words])
         self.stack.callback(command.kill)
         return command
 

@@ -32,8 +32,8 @@ FOR_AGENTS, FOR_CLIENTS = [8300, 8301, 8302, 8303], [8500, 8502, 8600]
 
 
 class Machine:
-    def __init__(self, host: Host, ipv6: str, folder: Path, stack: contextlib.ExitStack) -> None:
-        self.host, self.ipv6, self.folder, self._stack = host, ipv6, folder, stack
+    def __init__(self, host: Host, ipv6: str, directory: Path, stack: contextlib.ExitStack) -> None:
+        self.host, self.ipv6, self.directory, self._stack = host, ipv6, directory, stack
         self.run("ip", "address", "add", f"{ipv6}/64", "dev", "eth0", "nodad")
 
     def run(self, *command: str) -> str:
@@ -41,7 +41,9 @@ class Machine:
         return subprocess.run(inside, capture_output=True, text=True, timeout=120, check=False).stdout
 
     def start(self, *flags: str) -> Running:
-        running = Running(self.host.program(), self.folder, ["agent", f"-node={self.host.name}", f"-data-dir={self.folder}/data", *flags])
+        running = Running(
+            self.host.program(), self.directory, ["agent", f"-node={self.host.name}", f"-data-dir={self.directory}/data", *flags]
+        )
         self._stack.callback(running.kill)
         return running
 
@@ -70,7 +72,7 @@ def test_nodes_have_and_listen_on_the_addresses_of_both_versions(machines: list[
     both = f'-hcl=advertise_addr_ipv4 = "{one.host.address}" advertise_addr_ipv6 = "{one.ipv6}" dns_config {{ workers = 2 }}'
     server = one.start("-server", "-init", "-client=0.0.0.0", both, STABLE_LEADER)
     server.wait_for_line("began a cluster", LIMIT_S)
-    (secret,) = re.findall(r"CONSUL_HTTP_TOKEN=(\S+)", next(one.folder.rglob("admin.env")).read_text())
+    (secret,) = re.findall(r"CONSUL_HTTP_TOKEN=(\S+)", next(one.directory.rglob("admin.env")).read_text())
     api, token = f"http://[{one.ipv6}]:8500/v1", f"-HX-Consul-Token: {secret}"
     eventually(lambda: "lan_ipv6" in two.curl(f"{api}/catalog/node/one", token), LIMIT_S, "the server has registered its addresses")
     tagged = json.loads(two.curl(f"{api}/catalog/node/one", token))["Node"]["TaggedAddresses"]
@@ -80,7 +82,7 @@ def test_nodes_have_and_listen_on_the_addresses_of_both_versions(machines: list[
     for name, transport in (("one.node.consul", "+notcp"), ("consul.service.consul", "+tcp")):
         eventually(lambda: two.dig(one.ipv6, transport, name, "A", name, "AAAA") == [one.host.address, one.ipv6], LIMIT_S, name)  # noqa: B023
 
-    invitation = one.host.program().run(one.folder, "invite", env={"CONSUL_HTTP_TOKEN": secret}).stdout.strip()
+    invitation = one.host.program().run(one.directory, "invite", env={"CONSUL_HTTP_TOKEN": secret}).stdout.strip()
     two.start(f"-invite={invitation}", f"-advertise={two.ipv6}")
     eventually(lambda: two.dig(one.ipv6, "two.node.consul", "AAAA") == [two.ipv6], LIMIT_S, "the client is in the catalog")
     assert one.open_ports(two.ipv6) == one.open_ports(two.host.address) == [8301]

@@ -1,4 +1,4 @@
-"""What machines do to an agent: folders of other users, signals at any moment, few open files, scripts that mind how it was started."""
+"""What machines do to an agent: directories of other users, signals at any moment, few open files, scripts that mind how it was started."""
 
 from __future__ import annotations
 
@@ -106,9 +106,9 @@ def test_sigusr1_writes_the_metrics(start_dev: Start) -> None:
 
 
 @contextmanager
-def started_with(folder: Path, before: str, *flags: str) -> Iterator[Deployment]:
+def started_with(directory: Path, before: str, *flags: str) -> Iterator[Deployment]:
     """A dev agent that a shell starts after ``before``."""
-    agent = dev_agent(folder / "node", *flags)
+    agent = dev_agent(directory / "node", *flags)
     agent.program = Program(["sh", "-c", f'{before}; exec "$0" "$@"', *agent.program.command], agent.program.environment)
     try:
         agent.start()
@@ -137,18 +137,18 @@ def test_scripts_and_files_for_others_are_as_the_agent_was_started(tmp_path: Pat
 @pytest.mark.parametrize("is_replaced", [False, True])
 def test_an_agent_removes_its_pid_file_and_sockets_but_not_those_of_a_successor(start_dev: Start, is_replaced: bool) -> None:
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))  # short enough for sockets
-        addresses = " ".join(f'{name} = "{HOST} unix://{folder}/{name}"' for name in ("http", "dns"))
-        agent = start_dev(f"-pid-file={folder}/pid", f"-hcl=addresses {{ {addresses} }}")
-        eventually(lambda: len(os.listdir(folder)) == 3, 20.0)
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))  # short enough for sockets
+        addresses = " ".join(f'{name} = "{HOST} unix://{directory}/{name}"' for name in ("http", "dns"))
+        agent = start_dev(f"-pid-file={directory}/pid", f"-hcl=addresses {{ {addresses} }}")
+        eventually(lambda: len(os.listdir(directory)) == 3, 20.0)
         if is_replaced:
-            (folder / "pid").write_text(f"{os.getpid()}\n")
+            (directory / "pid").write_text(f"{os.getpid()}\n")
             for name in ("http", "dns"):
-                (folder / name).unlink()
-                stack.enter_context(socket.create_server(str(folder / name), family=socket.AF_UNIX))
+                (directory / name).unlink()
+                stack.enter_context(socket.create_server(str(directory / name), family=socket.AF_UNIX))
         agent.only.send(signal.SIGTERM)
         agent.only.wait_for_line("agent: stopped")
-        assert sorted(os.listdir(folder)) == (["dns", "http", "pid"] if is_replaced else [])
+        assert sorted(os.listdir(directory)) == (["dns", "http", "pid"] if is_replaced else [])
 
 
 def test_the_log_says_that_no_more_files_can_be_opened(tmp_path: Path) -> None:

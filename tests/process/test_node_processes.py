@@ -1,5 +1,5 @@
-"""A node knows its processes, and a command reaches all of them: in one agent, in six processes, and with an edge that has no data folder.
-All processes of a node read one configuration folder, and have the same metrics port."""
+"""A node knows its processes, and a command reaches all of them: in one agent, in six processes, and with an edge that has no data
+directory. All processes of a node read one configuration directory, and have the same metrics port."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ SHAPES: Final[dict[str, Callable[[Path], Deployment]]] = {"agent": durable_agent
 def configure(node: Deployment, **settings: Any) -> None:
     tokens = dict.fromkeys(("initial_management", "agent", "default"), MANAGEMENT)
     acl = {"enabled": True, "default_policy": "deny", "enable_token_persistence": True, "tokens": tokens}
-    (node.folder / "config").mkdir(exist_ok=True)
-    (node.folder / "config/all.json").write_text(json.dumps({"acl": acl, "performance": {"rpc_hold_timeout": "3s"}, **settings}))
+    (node.directory / "config").mkdir(exist_ok=True)
+    (node.directory / "config/all.json").write_text(json.dumps({"acl": acl, "performance": {"rpc_hold_timeout": "3s"}, **settings}))
 
 
 def processes(node: Deployment) -> list[dict[str, Any]]:
@@ -59,7 +59,7 @@ def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str]
     def start(shape: str) -> Deployment:
         if shape not in nodes:
             node = nodes[shape] = SHAPES[shape](tmp_path_factory.mktemp(shape))
-            node.commands = {name: [*command, f"-config-dir={node.folder}/config"] for name, command in node.commands.items()}
+            node.commands = {name: [*command, f"-config-dir={node.directory}/config"] for name, command in node.commands.items()}
             node.metrics_ports = dict.fromkeys(node.commands, min(node.metrics_ports.values()))
             node.api.act_for(MANAGEMENT)
             configure(node)
@@ -175,7 +175,7 @@ def test_a_process_that_is_killed_is_named_by_the_list_and_by_each_command(six: 
     eventually(lambda: states(six)["dns"] == "down", LIMIT_S, "dns is down")
     for answer in (six.api.put("/v1/agent/reload"), set_token(six, "replication", "")):
         assert (answer.status_code, answer.text.partition(": dns ")[2]) == (500, "(its connection has broken)")
-    info = six.program.run(six.folder, "info", env={"CONSUL_HTTP_ADDR": six.http_address})
+    info = six.program.run(six.directory, "info", env={"CONSUL_HTTP_ADDR": six.http_address})
     assert (info.returncode, "raft:" in info.stdout, "dns" in info.stderr) == (1, True, True)
     with httpx.stream("GET", f"http://{six.http_address}/v1/agent/monitor?loglevel=err", timeout=LIMIT_S, **PLAIN) as monitor:
         assert any("missed=dns" in line for line in monitor.iter_lines())

@@ -75,9 +75,9 @@ def system(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-def run_on(system: str, folder: Path, program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+def run_on(system: str, directory: Path, program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-I", "-c", PRELUDE.format(system=system) + program, *arguments]
-    done = subprocess.run(command, cwd=folder, env={}, capture_output=True, text=True, timeout=stretched(120), check=False)
+    done = subprocess.run(command, cwd=directory, env={}, capture_output=True, text=True, timeout=stretched(120), check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done
 

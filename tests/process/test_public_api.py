@@ -43,21 +43,21 @@ WITHOUT_TOKEN = ("Leave", "StreamLogs", "WatchUserEvents", "WatchEvents")
 REQUEST_ERRORS = {"INVALID_ARGUMENT", "NOT_FOUND", "FAILED_PRECONDITION", "PERMISSION_DENIED", "TOKEN_NOT_FOUND"}
 
 
-def client_agent(folder: Path, *flags: str) -> Deployment:
+def client_agent(directory: Path, *flags: str) -> Deployment:
     ports = Ports.free()
-    command = ["agent", "-node=client", f"-bind={HOST}", f"-data-dir={folder}/data", *ports.flags(), *flags]
-    return Deployment(folder, "client", ports, {"agent": command})
+    command = ["agent", "-node=client", f"-bind={HOST}", f"-data-dir={directory}/data", *ports.flags(), *flags]
+    return Deployment(directory, "client", ports, {"agent": command})
 
 
 @pytest.fixture(scope="module")
 def forms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Deployment]]:
-    folder = tmp_path_factory.mktemp("api")
-    server = dev_agent(folder / "server", ACL, TRUSTING)
+    directory = tmp_path_factory.mktemp("api")
+    server = dev_agent(directory / "server", ACL, TRUSTING)
     nodes = {
         "server": server,
-        "client": client_agent(folder / "client", ACL, f"-retry-join={HOST}:{server.ports.serf_lan}"),
-        "split": six_processes(folder / "split", ACL),
-        "replica": Replica(folder / "replica", [server], ACL, roles="gateway"),
+        "client": client_agent(directory / "client", ACL, f"-retry-join={HOST}:{server.ports.serf_lan}"),
+        "split": six_processes(directory / "split", ACL),
+        "replica": Replica(directory / "replica", [server], ACL, roles="gateway"),
     }
     with ExitStack() as stack:
         for node in nodes.values():

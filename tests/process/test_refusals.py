@@ -112,11 +112,11 @@ def test_a_security_setting_is_refused_and_never_ignored(program: Program, tmp_p
     assert "5cT+" not in line
 
 
-def test_a_server_without_a_data_folder_is_told_what_to_add(program: Program, tmp_path: Path) -> None:
+def test_a_server_without_a_data_directory_is_told_what_to_add(program: Program, tmp_path: Path) -> None:
     assert "-data-dir" in refusal(program.run(tmp_path, "agent", "-server", "-bootstrap", f"-bind={HOST}"))
 
 
-def test_a_folder_that_cannot_be_made_is_named(program: Program, tmp_path: Path) -> None:
+def test_a_directory_that_cannot_be_made_is_named(program: Program, tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.touch()
     ports = Ports.free()
@@ -131,7 +131,7 @@ def test_a_refused_dev_start_leaves_no_file(program: Program, tmp_path: Path) ->
     assert files_below(tmp_path) == {"home", "tmp", "work"}
 
 
-def test_a_second_agent_on_the_same_folder_is_refused(start_durable: Start, program: Program, tmp_path: Path) -> None:
+def test_a_second_agent_on_the_same_directory_is_refused(start_durable: Start, program: Program, tmp_path: Path) -> None:
     first = start_durable()
     ports = Ports.free()
     done = program.run(tmp_path, "agent", "-server", "-bootstrap", f"-bind={HOST}", f"-data-dir={first.data}", *ports.flags())
@@ -141,9 +141,9 @@ def test_a_second_agent_on_the_same_folder_is_refused(start_durable: Start, prog
     first.assert_alive()
 
 
-def test_a_second_role_process_on_the_same_folder_is_refused(six: Deployment) -> None:
+def test_a_second_role_process_on_the_same_directory_is_refused(six: Deployment) -> None:
     for role in ("gossip", "catalog"):
-        line = refusal(six.program.run(six.folder, *six.commands[role]))
+        line = refusal(six.program.run(six.directory, *six.commands[role]))
         assert role in line
         assert str(six.running[role].pid) in line
 
@@ -152,6 +152,6 @@ def test_a_role_that_was_configured_to_be_another_node_refuses_to_serve(six: Dep
     ports = Ports.free()
     upstreams = [f"-{role}=unix:{six.data}/{role}.sock" for role in ("gossip", "catalog")]
     own_door = f"-grpc-addr={HOST}:{ports.grpc}"
-    line = refusal(six.program.run(six.folder, "dns", *upstreams, "-node=other", *ports.flags("dns"), own_door))
+    line = refusal(six.program.run(six.directory, "dns", *upstreams, "-node=other", *ports.flags("dns"), own_door))
     assert "other" in line
     assert six.node in line

@@ -43,8 +43,8 @@ def documented_retry_options():
 
 @pytest.fixture(scope="module")
 def six(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
-    folder = tmp_path_factory.mktemp("replacing")
-    node = six_processes(folder, f'-hcl=performance {{ rpc_hold_timeout = "{PATIENCE_S:.0f}s" }}')
+    directory = tmp_path_factory.mktemp("replacing")
+    node = six_processes(directory, f'-hcl=performance {{ rpc_hold_timeout = "{PATIENCE_S:.0f}s" }}')
     try:
         node.start()
         node.api.register("db-1", "127.0.0.9", Service={"Service": "web", "Port": 80})
@@ -184,7 +184,7 @@ def test_blocking_queries_get_an_answer(six: Deployment, role: str) -> None:
 
 
 @pytest.mark.parametrize("role", ["dns", "gateway"])
-def test_the_ports_are_in_use_for_a_process_of_another_folder(six: Deployment, role: str, tmp_path: Path) -> None:
+def test_the_ports_are_in_use_for_a_process_of_another_directory(six: Deployment, role: str, tmp_path: Path) -> None:
     """For a gateway, the gRPC port: only that one has ``SO_REUSEPORT``."""
     stranger = Running(six.program, tmp_path, [*six.commands[role], f"-data-dir={tmp_path / 'data'}", "-http-port=-1"])
     try:

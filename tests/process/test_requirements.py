@@ -64,11 +64,11 @@ def must(*command: str | Path, text: str = "") -> str:
     return done.stdout
 
 
-def environment_with(folder: Path, *requirements: str | Path, python: str | Path = sys.executable) -> Path:
+def environment_with(directory: Path, *requirements: str | Path, python: str | Path = sys.executable) -> Path:
     """Returns the Python of a new environment."""
-    must(*UV, "venv", f"--python={python}", folder)
-    must(*UV, "pip", "install", f"--python={folder}", "--only-binary=:all:", *requirements)
-    return folder / "bin" / "python"
+    must(*UV, "venv", f"--python={python}", directory)
+    must(*UV, "pip", "install", f"--python={directory}", "--only-binary=:all:", *requirements)
+    return directory / "bin" / "python"
 
 
 def versions_in(python: Path) -> dict[str, Version]:
@@ -82,9 +82,9 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     probe = run(*UV, "pip", "compile", "--no-cache", "-", text="sortedcontainers")
     if probe.returncode != 0:
         pytest.skip(f"needs a package index: {probe.stderr}")
-    folder = tmp_path_factory.mktemp("wheel")
-    must(*UV, "build", "--wheel", f"--python={sys.executable}", "--no-build-isolation", f"--out-dir={folder}", ROOT)
-    return next(folder.glob("*.whl"))
+    directory = tmp_path_factory.mktemp("wheel")
+    must(*UV, "build", "--wheel", f"--python={sys.executable}", "--no-build-isolation", f"--out-dir={directory}", ROOT)
+    return next(directory.glob("*.whl"))
 
 
 def test_the_guide_has_the_lowest_versions() -> None:
@@ -143,8 +143,8 @@ def test_a_secure_cluster_runs_on_the_python_of_conda_forge(wheel: Path, tmp_pat
     run_secure_cluster(environment_with(tmp_path / "conda", wheel, python=CONDA), tmp_path)
 
 
-def run_secure_cluster(python: Path, folder: Path) -> None:
-    with site_in(folder) as site:  # -init turns on TLS, access control and the encryption of gossip
+def run_secure_cluster(python: Path, directory: Path) -> None:
+    with site_in(directory) as site:  # -init turns on TLS, access control and the encryption of gossip
         site.program = Program([str(python.with_name("rostra"))])
         server = site.first("server")
         client = site.machine("client").start(f"-invite={server.invite()}").serves()
@@ -164,18 +164,18 @@ def run_secure_cluster(python: Path, folder: Path) -> None:
             assert said.status == health_pb2.HealthCheckResponse.SERVING
 
         check_logins(client.api, "given", {"JWTValidationPubKeys": list(map(pem, SIGNING_KEYS.values()))})
-        with serving_keys(folder) as url:
+        with serving_keys(directory) as url:
             check_logins(client.api, "fetched", {"JWKSURL": url})
         assert "Traceback" not in server.output + client.output
 
 
 @contextmanager
-def serving_keys(folder):
+def serving_keys(directory):
     """Yields the URL of a key set with ``SIGNING_KEYS``, and with keys that each version of PyJWT refuses in its own way."""
     entries = [jwt.get_algorithm_by_name(name).to_jwk(key.public_key(), as_dict=True) for name, key in SIGNING_KEYS.items()]
     unreadable = [{"kty": "oct"}, {"kty": "EC"}, {"kty": "RSA", "n": 5, "e": None}, {"kty": "OKP", "crv": "Ed25519", "x": "!"}]
-    (folder / "keys.json").write_text(json.dumps({"keys": [*unreadable, *entries]}))
-    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=folder)) as server:
+    (directory / "keys.json").write_text(json.dumps({"keys": [*unreadable, *entries]}))
+    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=directory)) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}/keys.json"

@@ -1,4 +1,4 @@
-"""A single durable server: what it keeps, in which folder, and how indexes go on."""
+"""A single durable server: what it keeps, in which directory, and how indexes go on."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def entries(agent: Deployment) -> Mapping[str, Any]:
 
 
 def restart(agent: Deployment, number: signal.Signals) -> None:
-    """Ends it by a signal and starts it again on the same folder."""
+    """Ends it by a signal and starts it again on the same directory."""
     process = agent.only
     process.send(number)
     process.wait()
@@ -41,7 +41,7 @@ def test_a_single_durable_server_is_warned_about_its_disk(start_durable: Start) 
     start_durable().only.wait_for_line(r"\[WARN\].*if its disk is lost, the catalog is lost")
 
 
-def test_the_data_folder_is_for_its_owner_only(start_durable: Start) -> None:
+def test_the_data_directory_is_for_its_owner_only(start_durable: Start) -> None:
     agent = start_durable()
     assert agent.data is not None
     assert stat.S_IMODE(agent.data.stat().st_mode) == 0o700

@@ -1,4 +1,4 @@
-"""Scheduled backups to S3, which is moto on loopback. ``admission/test_life.py`` restores a lost cluster from a folder."""
+"""Scheduled backups to S3, which is moto on loopback. ``admission/test_life.py`` restores a lost cluster from a directory."""
 
 from __future__ import annotations
 
@@ -67,13 +67,13 @@ def test_backups_begin_when_the_bucket_exists_and_the_status_tells(variables: di
 def test_after_each_total_loss_the_command_asks_and_the_restored_cluster_continues(tmp_path: Path) -> None:
     place, cluster = tmp_path / "place", ""
     for life in range(3):
-        (folder := tmp_path / str(life)).mkdir()
-        node = durable_agent(folder, f"-backup-to={place}")
+        (directory := tmp_path / str(life)).mkdir()
+        node = durable_agent(directory, f"-backup-to={place}")
         try:
             node.start()
             eventually(lambda life=life: len({each.name[:12] for each in place.glob("*.snap")} - {"by-hand.snap"}) == life + 1, SOON_S)
             if life:
-                refusal = node.program.run(folder, "snapshot", "inspect", str(place))
+                refusal = node.program.run(directory, "snapshot", "inspect", str(place))
                 assert (refusal.returncode, "2 unrelated clusters" in refusal.stderr) == (1, True), refusal.stderr
                 (lost,) = (line.split()[-1] for line in refusal.stderr.splitlines() if f"cluster {cluster[:8]}" in line)
                 node.cli("snapshot", "restore", lost)

@@ -34,7 +34,7 @@ def test_an_edge_process_serves_what_the_core_knows_and_finds_it_again_after_a_c
     assert {each.port for each in listeners(edge.pid)}.isdisjoint({split.ports.server, split.ports.serf_lan, split.ports.serf_wan})
     assert {each.port for each in listeners(core.pid)}.isdisjoint({split.ports.http, split.ports.dns, split.ports.grpc})
     assert written_files(edge.pid) == []
-    assert files_below(split.folder / "home") | files_below(split.folder / "tmp") | files_below(split.folder / "work") == set()
+    assert files_below(split.directory / "home") | files_below(split.directory / "tmp") | files_below(split.directory / "work") == set()
 
     split.api.register("db-1", "127.0.0.9", Service={"Service": "web", "Port": 80})
     eventually(lambda: split.dns.addresses("web.service.consul") == ["127.0.0.9"], 1.0, "DNS shows it")

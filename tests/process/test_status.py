@@ -23,7 +23,7 @@ WEB = '-hcl=service { name = "web" }'
 
 
 def command(node: Deployment, *arguments: str, token: str = "") -> tuple[int, str]:
-    done = node.program.run(node.folder, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address, "CONSUL_HTTP_TOKEN": token})
+    done = node.program.run(node.directory, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address, "CONSUL_HTTP_TOKEN": token})
     return done.returncode, done.stdout
 
 

@@ -69,10 +69,10 @@ def manager(tmp_path: Path) -> Iterator[Manager]:
     manager.close()
 
 
-def start(manager: Manager, folder: Path, *arguments: str) -> Running:
+def start(manager: Manager, directory: Path, *arguments: str) -> Running:
     environment = {"NOTIFY_SOCKET": str(manager.path), "WATCHDOG_USEC": str(int(WATCHDOG_S * 1e6))}
     program = this_rostra()
-    return Running(replace(program, environment={**program.environment, **environment}), folder, arguments)
+    return Running(replace(program, environment={**program.environment, **environment}), directory, arguments)
 
 
 def test_an_agent_says_when_it_serves_reloads_and_stops(manager: Manager, tmp_path: Path) -> None:

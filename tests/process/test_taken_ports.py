@@ -27,10 +27,10 @@ pytestmark = pytest.mark.process
 
 
 @contextmanager
-def default_node(folder: Path) -> Iterator[tuple[Machine, str]]:
+def default_node(directory: Path) -> Iterator[tuple[Machine, str]]:
     """Yields a server with the default ports on an address of its own, and the URL of its readiness probe."""
     host = "127.84.{}.{}".format(*divmod(free_port(), 256))
-    with Site(folder, ports=DEFAULT_PORTS) as site:
+    with Site(directory, ports=DEFAULT_PORTS) as site:
         site.flags = [f"-metrics-addr={host}:9090"]
         yield site.machine("n1", "-server", "-bootstrap", host=host), f"http://{host}:9090/health/ready"
 

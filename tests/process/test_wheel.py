@@ -89,17 +89,17 @@ class Installed:
         """Standard output of a program there, which must succeed."""
         return must([str(self.python), "-I", "-c", code], self.environment)
 
-    def type_check(self, folder: Path, code: str) -> subprocess.CompletedProcess[str]:
+    def type_check(self, directory: Path, code: str) -> subprocess.CompletedProcess[str]:
         """What ``mypy --strict`` says of a program there."""
-        (folder / "program.py").write_text(code)
+        (directory / "program.py").write_text(code)
         command = [sys.executable, "-m", "mypy", "--strict", f"--python-executable={self.python}", "--config-file=", "program.py"]
         return subprocess.run(
-            command, cwd=folder, env={"PATH": os.defpath}, capture_output=True, text=True, timeout=stretched(120), check=False
+            command, cwd=directory, env={"PATH": os.defpath}, capture_output=True, text=True, timeout=stretched(120), check=False
         )
 
 
-def must(command: list[str], folder: Path) -> str:
-    done = subprocess.run(command, cwd=folder, env=with_proxies(), capture_output=True, text=True, timeout=stretched(280), check=False)
+def must(command: list[str], directory: Path) -> str:
+    done = subprocess.run(command, cwd=directory, env=with_proxies(), capture_output=True, text=True, timeout=stretched(280), check=False)
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     return done.stdout
 
@@ -107,11 +107,11 @@ def must(command: list[str], folder: Path) -> str:
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Installed:
     """Binary packages only: there need be no compiler."""
-    folder = tmp_path_factory.mktemp("wheel")
+    directory = tmp_path_factory.mktemp("wheel")
     isolation = ["--no-isolation"] if importlib.util.find_spec("hatchling") else []
-    must([sys.executable, "-m", "build", "--wheel", *isolation, f"--outdir={folder}", str(ROOT)], folder)
-    (wheel,) = folder.glob("*.whl")
-    return install(wheel, folder / "environment")
+    must([sys.executable, "-m", "build", "--wheel", *isolation, f"--outdir={directory}", str(ROOT)], directory)
+    (wheel,) = directory.glob("*.whl")
+    return install(wheel, directory / "environment")
 
 
 def install(wheel: Path, environment: Path, *flags: str) -> Installed:
@@ -195,17 +195,17 @@ def test_the_source_archive_has_every_page_that_its_readme_names(tmp_path: Path)
     with tarfile.open(archive) as files:
         names = {name.partition("/")[2] for name in files.getnames()}
     links = re.findall(r"\]\(([^):#]+)\)", (ROOT / "README.md").read_text())
-    folders = {str(folder) for name in names for folder in Path(name).parents}
-    assert {"docs/tutorial.md", "CONTRIBUTING.md"} < set(links) <= names | folders
+    directories = {str(directory) for name in names for directory in Path(name).parents}
+    assert {"docs/tutorial.md", "CONTRIBUTING.md"} < set(links) <= names | directories
     assert {".ci/run", "gateway/rostra/gateway/console/static/app.js"} <= names
 
 
 def test_every_contract_is_imported_with_its_typed_stubs(installed: Installed) -> None:
     contracts = sorted(path.stem for path in (ROOT / "proto/rostra/v1").glob("*.proto"))
     installed.run("\n".join(f"import rostra.v1.{name}_pb2, rostra.v1.{name}_pb2_grpc" for name in contracts))
-    folder = Path(installed.run("import rostra.v1; print(rostra.v1.__path__[0])").strip())
-    assert (folder / "py.typed").exists()
-    assert {f"{name}_pb2{kind}.pyi" for name in contracts for kind in ("", "_grpc")} <= {path.name for path in folder.glob("*.pyi")}
+    directory = Path(installed.run("import rostra.v1; print(rostra.v1.__path__[0])").strip())
+    assert (directory / "py.typed").exists()
+    assert {f"{name}_pb2{kind}.pyi" for name in contracts for kind in ("", "_grpc")} <= {path.name for path in directory.glob("*.pyi")}
 
 
 def test_a_type_checker_knows_the_contracts_of_the_installed_package(installed: Installed, tmp_path: Path) -> None:

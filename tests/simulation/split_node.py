@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from functools import cache
 from types import SimpleNamespace
 
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.layout.identity import NodeIdentity
 from rostra.agent.node.link import Link
 from rostra.agent.node.relay import Relay
@@ -137,17 +137,21 @@ class SimulatedNode:
             del self.serving[process]
 
     async def _run_gossip(self):
-        layout, settings, folder = self.state.layout, self._loaded("gossip").settings, DataFolder(self.directory("gossip"), ["gossip"])
-        node_id = folder.node_id(str(uuid.uuid5(uuid.NAMESPACE_DNS, self.name)) if self._spans_hosts else "")
+        layout, settings, directory = (
+            self.state.layout,
+            self._loaded("gossip").settings,
+            DataDirectory(self.directory("gossip"), ["gossip"]),
+        )
+        node_id = directory.node_id(str(uuid.uuid5(uuid.NAMESPACE_DNS, self.name)) if self._spans_hosts else "")
         identity, tokens = Identity(self.name, node_id, "dc1", "10.0.0.1", server=layout.is_server), AgentTokens(settings.acl, None)
         own, restarts = own_process(settings, tokens), asyncio.Event()
 
         def restart(flag):
-            folder.keep_node_id(flag.removeprefix("-node-id="))
+            directory.keep_node_id(flag.removeprefix("-node-id="))
             restarts.set()
 
         context = SimpleNamespace(identity=identity, settings=settings, stop=restart)
-        relay = Relay(own, self, folder.path, None, identity, take_node_id=lambda node_id: take_node_id(context, node_id))
+        relay = Relay(own, self, directory.path, None, identity, take_node_id=lambda node_id: take_node_id(context, node_id))
         self._port.relay = relay
         self._port.status = gossip_pb2.GetStatusResponse(
             node={"name": self.name, "id": node_id, "datacenter": "dc1"},
@@ -162,7 +166,7 @@ class SimulatedNode:
                 await run_until_first_ends(relay=relay.run(), restart=restarts.wait())
         finally:
             self._port.relay = None
-            folder.release()
+            directory.release()
             for stream in relay._streams.values():
                 stream.send(None)
 

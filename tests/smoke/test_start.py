@@ -161,7 +161,7 @@ def test_every_port_is_on_127_0_0_1(agent: Deployment) -> None:
 
 
 def test_no_file_is_made_and_no_process_started(agent: Deployment) -> None:
-    assert files_below(agent.folder) == {"home", "tmp", "work"}
+    assert files_below(agent.directory) == {"home", "tmp", "work"}
     assert written_files(agent.only.pid) == []
     assert children(agent.only.pid) == []
 

@@ -51,7 +51,7 @@ FOLLOWED = {
     "advice/test_restores.py::test_an_empty_cluster_gets_the_lost_data_back_or_is_accepted": [("model/troubles.py", "began-empty.txt")],
     "advice/test_restores.py::test_the_only_server_replaces_its_corrupt_log_with_a_backup": [("storage/check.py", "the only one")],
     "advice/test_restores.py::test_the_only_server_replaces_its_corrupt_credentials_and_restores_a_backup": [
-        ("admission/folder.py", "If no other server has the Raft log"),
+        ("admission/directory.py", "If no other server has the Raft log"),
     ],
     "advice/test_restores.py::test_a_backup_without_the_ca_is_restored_into_a_new_cluster": [("from_backup.py", "has no authority")],
     "advice/test_restores.py::test_a_bootstrap_from_the_backup_keeps_the_clients_even_if_its_first_copy_is_corrupt": [
@@ -80,7 +80,7 @@ FOLLOWED = {
     "advice/test_etcd.py::test_a_copy_of_a_server_joins_with_an_empty_directory": [("etcd/office.py", "A new server must start")],
     "advice/test_etcd.py::test_a_second_migration_to_etcd_keeps_both_raft_logs": [("compose/etcd.py", "is there already")],
     "advice/test_files.py::test_a_client_without_its_corrupt_files_serves_again": [
-        ("agent/folder.py", "to become a new node"),
+        ("agent/directory.py", "to become a new node"),
         ("agent/tokens.py", "set the tokens again"),
         ("local/storage.py", "The file is damaged"),
     ],
@@ -101,7 +101,7 @@ FOLLOWED = {
         ("take_over.py", "has no UUID"),
     ],
     "advice/test_files.py::test_dev_services_start_without_the_directory_that_others_could_write": [("dev_folder.py", "not a private")],
-    "admission/test_data_folder.py::test_an_open_cluster_has_no_second_source_for_its_keyring": [("gossip/storage.py", "-encrypt")],
+    "admission/test_data_directory.py::test_an_open_cluster_has_no_second_source_for_its_keyring": [("gossip/storage.py", "-encrypt")],
     "admission/test_fencing.py::test_a_restore_works_beside_a_server_that_cannot_jump": [("backup/jump.py", "restore again")],
     "admission/test_lost_cluster.py::test_servers_and_clients_name_the_restore_which_ends_it": [
         ("model/troubles.py", "Keep this node's data directory unchanged"),
@@ -109,8 +109,8 @@ FOLLOWED = {
     "admission/test_replicas.py::test_replicas_wait_for_the_restore_of_a_lost_cluster_and_sign_off": [
         ("model/admission.py", "brings the lost one back"),
     ],
-    "admission/test_data_folder.py::test_what_has_none_is_named_with_advice_that_works": [
-        ("admission/folder.py", "start with a new invitation")
+    "admission/test_data_directory.py::test_what_has_none_is_named_with_advice_that_works": [
+        ("admission/directory.py", "start with a new invitation")
     ],
     "operations/test_operations.py::test_a_fixed_sequence": [
         ("model/troubles.py", "delete gossip/lan.peers"),

@@ -25,7 +25,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def benchmarks() -> Iterator[Any]:
-    """The modules of the folder, which are scripts and import each other by name."""
+    """The modules of the directory, which are scripts and import each other by name."""
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(ROOT / "benchmarks")
         patch.setitem(sys.modules, "fleet", None)  # a package of the simulations has this name too, and gets it back afterwards
@@ -94,8 +94,8 @@ def test_a_row_has_the_number_of_its_samples_and_a_range_if_they_differ(benchmar
     assert cells(row("b", "MB", [84.0], [56.0]))[:5] == ["b", "84 MB", "56 MB", "**1.5**", "1"]
 
 
-def run_of(benchmarks: Any, report: Any, part: str, folder: Path) -> Any:
-    return benchmarks.report.Run(benchmarks.report.parse(["-out", str(folder)]), report, part, 0.0)
+def run_of(benchmarks: Any, report: Any, part: str, directory: Path) -> Any:
+    return benchmarks.report.Run(benchmarks.report.parse(["-out", str(directory)]), report, part, 0.0)
 
 
 @pytest.mark.parametrize("name", ["three servers: elections", "three servers: failed requests", "failed list requests"])

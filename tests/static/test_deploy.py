@@ -42,13 +42,13 @@ OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only ser
 """What rostra warns of, rightly, where there is no ``tls`` block yet, and where there is one server."""
 
 
-def units(folder: Path) -> list[Path]:
+def units(directory: Path) -> list[Path]:
     """The units, with a program that is there in the place of ours."""
     made = []
     for name in ("rostra.service", "rostra@.service", "rostra-roles.target"):
         text = (DEPLOY / "systemd" / name).read_text()
-        (folder / name).write_text(text.replace("/opt/rostra/bin/rostra", shutil.which("true") or "/bin/true"))
-        made.append(folder / name)
+        (directory / name).write_text(text.replace("/opt/rostra/bin/rostra", shutil.which("true") or "/bin/true"))
+        made.append(directory / name)
     return made
 
 
@@ -184,13 +184,15 @@ def test_compose_validates_key_names_only_in_new_clusters(file, is_upgrade, tmp_
         init.run(["-servers=server-1,server-2,server-3", str(tmp_path / "admin")])
     script = services["init"]["command"][0].replace("/secrets", str(tmp_path)).replace("$$", "$")
     subprocess.run(["sh", "-ec", f'rostra() {{ "{sys.executable}" -m rostra "$@"; }}\n{script}'], check=True, timeout=120)
-    [folder] = {service["environment"]["ROSTRA_CONFIG_DIR"] for name, service in services.items() if name.startswith(("server", "catalog"))}
-    settings = load(["-dev"], {"ROSTRA_CONFIG_DIR": folder.replace("/secrets", str(tmp_path))}).settings
+    [directory] = {
+        service["environment"]["ROSTRA_CONFIG_DIR"] for name, service in services.items() if name.startswith(("server", "catalog"))
+    }
+    settings = load(["-dev"], {"ROSTRA_CONFIG_DIR": directory.replace("/secrets", str(tmp_path))}).settings
     assert settings.limits.disable_kv_key_validation is is_upgrade
 
 
 @pytest.mark.parametrize("role", ["gateway", "dns"])
-def test_replicas_in_compose_share_no_name_port_or_folder_and_rostra_takes_their_command_line(role: str, tmp_path: Path) -> None:
+def test_replicas_in_compose_share_no_name_port_or_directory_and_rostra_takes_their_command_line(role: str, tmp_path: Path) -> None:
     service = documents(REPLICAS)[0]["services"][role]
     assert service.keys().isdisjoint({"hostname", "container_name"})
     assert all(port.startswith("127.0.0.1::") for port in service["ports"])
@@ -214,7 +216,7 @@ def test_the_agent_of_a_machine_has_its_network_and_takes_its_variables(tmp_path
 
 
 def command_lines() -> Iterator[tuple[str, list[str]]]:
-    """Every rostra command line in the folder, by where it stands."""
+    """Every rostra command line in the directory, by where it stands."""
     for name in ("rostra.service", "rostra@.service"):
         line = _service(DEPLOY / "systemd" / name)["execstart"].split()[1:]
         for role in ALL_ROLES if "%i" in line else ("",):

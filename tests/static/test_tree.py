@@ -35,7 +35,7 @@ CORES = {
     "local": "core event_buffer external/core external/rules external/share refusals spellings tags/overrides",
     "xds": "endpoints names resources session",
 }
-"""The folders and files that are pure protocol, or maths, or values."""
+"""The directories and files that are pure protocol, or maths, or values."""
 NOT_CORES = {
     "common/backup/places",  # logs
     "common/backup/seal",  # draws keys from the system
@@ -100,12 +100,14 @@ def _statements(body: list[ast.stmt]) -> Iterator[ast.stmt]:
                 yield child
 
 
-def folder_of(package: str) -> Path:
-    return next(folder for root in SOURCE_ROOTS if (folder := ROOT / root / "rostra" / package).is_dir())
+def directory_of(package: str) -> Path:
+    return next(directory for root in SOURCE_ROOTS if (directory := ROOT / root / "rostra" / package).is_dir())
 
 
 def cores() -> dict[str, list[Path]]:
-    return {f"{name}/{each}": sorted(folder_of(name).glob(f"{each}.py")) for name, patterns in CORES.items() for each in patterns.split()}
+    return {
+        f"{name}/{each}": sorted(directory_of(name).glob(f"{each}.py")) for name, patterns in CORES.items() for each in patterns.split()
+    }
 
 
 def core_files() -> list[Path]:
@@ -113,8 +115,8 @@ def core_files() -> list[Path]:
     return [path for paths in cores().values() for path in paths if path not in exempt]
 
 
-def folders(*packages: str) -> list[Path]:
-    return [init.parent for package in packages for init in sorted(folder_of(package).rglob("__init__.py"))]
+def directories(*packages: str) -> list[Path]:
+    return [init.parent for package in packages for init in sorted(directory_of(package).rglob("__init__.py"))]
 
 
 def named(path: Path) -> str:
@@ -151,12 +153,12 @@ MAPPED = (
 
 
 @pytest.mark.parametrize(
-    "folder", [*(each for each in folders(*MAPPED) if each.name != "checks"), folder_of("common"), folder_of("cli")], ids=named
+    "directory", [*(each for each in directories(*MAPPED) if each.name != "checks"), directory_of("common"), directory_of("cli")], ids=named
 )
-def test_the_map_of_a_package_names_each_of_its_parts(folder: Path) -> None:
+def test_the_map_of_a_package_names_each_of_its_parts(directory: Path) -> None:
     """In the ``__init__.py``, in the order of the data."""
-    text = (folder / "__init__.py").read_text()
-    parts = {path.stem for path in folder.glob("[!_]*.py")} | {path.parent.name for path in folder.glob("*/__init__.py")}
+    text = (directory / "__init__.py").read_text()
+    parts = {path.stem for path in directory.glob("[!_]*.py")} | {path.parent.name for path in directory.glob("*/__init__.py")}
     assert {part for part in parts if f"``{part}``" not in text} == set()
 
 
@@ -227,7 +229,7 @@ def test_commands_print_only_through_the_module_that_escapes_control_characters(
     assert [named(path) for path in commands if any(module.startswith(("rich", "sys.std")) for module in imports(path))] == []
 
 
-def test_no_python_that_we_start_imports_from_the_working_folder() -> None:
+def test_no_python_that_we_start_imports_from_the_working_directory() -> None:
     """Without ``-P`` or ``-I``, a file there such as ``secrets.py`` would replace a module."""
     started = 0
     for path in (path for path in MODULES if "sys.executable" in path.read_text()):

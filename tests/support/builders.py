@@ -13,7 +13,7 @@ from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 
 
-def context_for(loaded, identity, folder=None, load=None, stop=None, rng=None):
+def context_for(loaded, identity, directory=None, load=None, stop=None, rng=None):
     settings = loaded.settings
     return ProcessContext(
         settings=settings,
@@ -21,8 +21,8 @@ def context_for(loaded, identity, folder=None, load=None, stop=None, rng=None):
         identity=identity,
         wiring=Wiring(settings, ProcessCertificates(settings.tls)),
         stop=stop,
-        folder=folder,
-        tokens=AgentTokens(settings.acl, folder and folder.path) if settings.acl.enabled else None,
+        directory=directory,
+        tokens=AgentTokens(settings.acl, directory and directory.path) if settings.acl.enabled else None,
         rng=rng or random.Random(),
     )
 

@@ -22,7 +22,7 @@ import pytest
 
 from .ports import free_port
 
-FOLDER: Final = Path(os.environ.get("ROSTRA_OIDC_PROVIDER") or Path.home() / ".cache/rostra-oidc")
+DIRECTORY: Final = Path(os.environ.get("ROSTRA_OIDC_PROVIDER") or Path.home() / ".cache/rostra-oidc")
 CLIENT_ID: Final = "rostra"
 CLIENT_SECRET: Final = "client secret: 100% +of/the=tests"
 USERS: Final[Mapping[str, Mapping[str, Any]]] = {
@@ -100,7 +100,7 @@ def running_provider(
     redirect_uris: Sequence[str], users: Mapping[str, Mapping[str, Any]] = USERS, *, host: str = "127.0.0.1", user_info_only: bool = False
 ) -> Iterator[Provider]:
     """Runs the provider until the end of the block, or skips the test. ``user_info_only``: ID tokens lack ``email`` and ``groups``."""
-    if not shutil.which("node") or not (FOLDER / "node_modules/oidc-provider").is_dir():
+    if not shutil.which("node") or not (DIRECTORY / "node_modules/oidc-provider").is_dir():
         pytest.skip("needs Node.js and oidc-provider: run tests/interop/oidc/install")
     port = free_port(host)
     client = {"client_id": CLIENT_ID, "client_secret": CLIENT_SECRET, "redirect_uris": list(redirect_uris)}
@@ -108,7 +108,7 @@ def running_provider(
     command = ["node", "--input-type=module", "--eval", PROGRAM, json.dumps(settings)]
     with (
         tempfile.TemporaryFile("a+") as log,
-        subprocess.Popen(command, cwd=FOLDER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True) as process,
+        subprocess.Popen(command, cwd=DIRECTORY, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True) as process,
     ):
         try:
             assert process.stdout is not None

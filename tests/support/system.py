@@ -72,9 +72,9 @@ def has_ended(pid: int) -> bool:
         return True
 
 
-def files_below(folder: Path) -> set[str]:
-    """Every file and folder below ``folder``."""
-    return {str(path.relative_to(folder)) for path in folder.rglob("*")}
+def files_below(directory: Path) -> set[str]:
+    """Every file and directory below ``directory``."""
+    return {str(path.relative_to(directory)) for path in directory.rglob("*")}
 
 
 Ends: TypeAlias = tuple[tuple[str, int], tuple[str, int]]

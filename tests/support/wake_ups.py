@@ -39,6 +39,6 @@ uvloop.run(main())
 """
 
 
-def unread_wake_ups(python: str | Path, folder: Path, *, takes_all: bool) -> int:
+def unread_wake_ups(python: str | Path, directory: Path, *, takes_all: bool) -> int:
     """Measures with the grpcio of this Python."""
-    return int(subprocess.check_output([python, "-c", PROGRAM, str(takes_all), folder / "none"], cwd=ROOT))
+    return int(subprocess.check_output([python, "-c", PROGRAM, str(takes_all), directory / "none"], cwd=ROOT))

@@ -41,13 +41,13 @@ Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]
 class Site:
     """Servers and proxies, which all have the name ``NAME``, and answer only at the address ``OPEN``."""
 
-    def __init__(self, folder: Path, stack: AsyncExitStack) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
+        self.directory = directory
         self.addresses = [OPEN]
         self.answers: list[bytes] = []
         self.requests: list[str] = []
         self.proxied: list[str] = []
-        self.certificate, key = make_certificate(folder, NAME, valid_until_days=1)
+        self.certificate, key = make_certificate(directory, NAME, valid_until_days=1)
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._tls.load_cert_chain(self.certificate, key)
         self._stack = stack
@@ -120,8 +120,8 @@ async def kubernetes(site: Site, url: str) -> None:
         "clusters": [{"name": "c", "cluster": {"server": url}}],
         "users": [{"name": "u", "user": {"token": "t0ken"}}],
     }
-    (site.folder / "config").write_text(json.dumps(document))
-    assert await Api(str(site.folder / "config")).read("/", dict, 30.0) == {}
+    (site.directory / "config").write_text(json.dumps(document))
+    assert await Api(str(site.directory / "config")).read("/", dict, 30.0) == {}
 
 
 async def check(_: Site, url: str) -> None:

@@ -19,9 +19,9 @@ FORGETS = re.compile(
 @pytest.mark.ci
 def test_each_table_that_forgets_is_listed():
     found = set()
-    for folder in (ROOT / "services/rostra/catalog", ROOT / "services/rostra/views", ROOT / "gateway/rostra/gateway"):
-        for path in folder.rglob("*.py"):
-            module = ".".join(path.relative_to(folder.parent).with_suffix("").parts)
+    for directory in (ROOT / "services/rostra/catalog", ROOT / "services/rostra/views", ROOT / "gateway/rostra/gateway"):
+        for path in directory.rglob("*.py"):
+            module = ".".join(path.relative_to(directory.parent).with_suffix("").parts)
             found.update((module, limit) for limit in FORGETS.findall(path.read_text()))
     assert ("views.access.callers", "MAX_TOKENS") in found
     assert not found - {(module, limit) for module, limits in TABLES.items() for limit in (*limits, "self._limit")}

@@ -1,11 +1,11 @@
 """The gateway role: Consul's HTTP API in front of rostra's services (docs/design/gateway.md).
 Its entry point is ``rostra.agent.compose.gateway``.
 
-Each folder imports only those above it:
+Each directory imports only those above it:
 
 ``http``     requests and answers as values, and their bytes
 ``reads``    reads from the views: cached answers and blocking queries
-``api``      the endpoints, one folder for each subject
+``api``      the endpoints, one directory for each subject
 ``console``  ``/v1/console`` and the web console
 ``server``   sockets and connections, and the steps of a request
 ``grpc_port`` the gRPC port for clients

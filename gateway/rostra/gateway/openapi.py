@@ -219,7 +219,8 @@ class Pages:
 
 
 def _page(routes: Sequence[Route], version: str, root: str) -> bytes:
-    """The table as a web page. ``root`` leads from its folder to ``/``: links are relative, for proxies that add a prefix to the path."""
+    """The table as a web page. ``root`` leads from its directory to ``/``: links are relative, for proxies that add a prefix to the
+    path."""
     rows = "\n".join(
         f"<tr><td>{route.method}<td>{_linked(route, root)}<td>{html.escape(route.summary)}"
         for route in sorted(routes, key=lambda route: route.path)

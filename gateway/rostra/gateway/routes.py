@@ -1,4 +1,4 @@
-"""Collects the routes of all folders. Routing, the guard, the ``Allow`` header and the API description read them.
+"""Collects the routes of all directories. Routing, the guard, the ``Allow`` header and the API description read them.
 
 https://developer.hashicorp.com/consul/api-docs lists the endpoints.
 """

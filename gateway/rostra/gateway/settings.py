@@ -46,7 +46,7 @@ class ConsoleSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
     enabled: bool = False
     content_path: str = "/ui/"
-    """The folder that it is served in. Begins and ends with a slash."""
+    """The directory that it is served in. Begins and ends with a slash."""
     read_only: bool = False
     """Web pages may not write, programs may."""
     dashboards: dict[str, str] = {}

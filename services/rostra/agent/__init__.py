@@ -5,10 +5,10 @@
 ``signals``      handlers of SIGINT, SIGTERM, SIGHUP, SIGUSR1 and SIGUSR2
 ``reloading``    passes changed settings to their readers; ``file_watch`` reloads when a file changes
 ``syslog``       sends the log to syslog
-``folder``       the data folder: locks and the node ID
+``directory``       the data directory: locks and the node ID
 ``shared_ports`` lets several gateways, or DNS services, serve the same ports
 ``admission``    ``-init`` and ``-invite``: how a node gets its certificate, gossip key and token, and renews the certificate
-``consul``       takes over the data folder of a Consul agent, and gives it back
+``consul``       takes over the data directory of a Consul agent, and gives it back
 ``wiring``       channels between the roles: in this process or to an address
 ``compose``      the entry point of each service; ``context`` is what these builders take and return
 ``doors``        builds the internal gRPC listeners

@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.process import Role
 from rostra.agent.reloading import Reloader
 from rostra.agent.tokens import AgentTokens
@@ -43,7 +43,7 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
     wiring: Wiring
     stop: Callable[..., None]
     """Stops the process. If flags are passed, it restarts with them."""
-    folder: DataFolder | None = None
+    directory: DataDirectory | None = None
     tokens: AgentTokens | None = None
     """None if this process has no ``acl`` block."""
     node_enforces: bool = False
@@ -62,7 +62,7 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
     @property
     def path(self) -> Path | None:
         """The data directory, or None if nothing is stored."""
-        return self.folder.path if self.folder is not None else None
+        return self.directory.path if self.directory is not None else None
 
     @property
     def is_nodeless(self) -> bool:
@@ -72,7 +72,7 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
 
     def ports(self, role: str) -> Ports:
         """Returns the object that opens a service's ports for clients."""
-        return self.folder.ports(role) if self.folder is not None else OWN_PORTS
+        return self.directory.ports(role) if self.directory is not None else OWN_PORTS
 
     def own_hint(self, role: str) -> Hint:
         """Creates the hint of a service in this process. It is shared unless the gateway runs here too."""

@@ -14,7 +14,7 @@ from rostra.agent.housekeeping import next_round
 from rostra.agent.upstream.elections import OWN, Elections, Outcome
 from rostra.agent.vitals import PATIENCE_S as LAG_PATIENCE_S
 from rostra.agent.vitals import Measure
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.lag import Lag
 from rostra.common.model.servers import FIRST_START_S, is_server, server_address
@@ -94,7 +94,7 @@ def _was_in_cluster(process: ProcessContext) -> bool:
 async def wait_until_writable(process: ProcessContext, hub: Hub) -> None:
     """Returns when a server's first sync can succeed, or when its failure deserves a warning."""
     settings = process.settings
-    papers = await on_disk(AdmissionFolder(settings.server.data_dir).read_papers) if settings.admission.is_on else None
+    papers = await on_disk(AdmissionDirectory(settings.server.data_dir).read_papers) if settings.admission.is_on else None
     if papers is not None and not papers.epoch:
         await _wait_for_leader(hub, asyncio.sleep(FIRST_START_S))
         with suppress(TimeoutError):  # the sync then logs the refusal

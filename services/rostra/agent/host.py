@@ -1,4 +1,5 @@
-"""Facts about the machine, in the format of Consul's ``/v1/agent/host`` (https://developer.hashicorp.com/consul/api-docs/agent#retrieve-host-information).
+"""Facts about the machine, in the format of Consul's ``/v1/agent/host``
+(https://developer.hashicorp.com/consul/api-docs/agent#retrieve-host-information).
 
 They come from ``/proc`` and ``/sys`` of Linux. A part that cannot be read is null, and ``Errors`` names it.
 """
@@ -37,8 +38,8 @@ _CPU: Final = {
 _HOST_IDS: Final = ("/sys/class/dmi/id/product_uuid", "/etc/machine-id", "/proc/sys/kernel/random/boot_id")
 
 
-def host_facts(folder: str) -> dict[str, Any]:
-    """Returns all facts. ``Disk`` is the disk of ``folder``. Reads files, so do not call it in the event loop."""
+def host_facts(directory: str) -> dict[str, Any]:
+    """Returns all facts. ``Disk`` is the disk of ``directory``. Reads files, so do not call it in the event loop."""
     errors: list[str] = []
 
     def read(part: Callable[[], Any]) -> Any:
@@ -53,7 +54,7 @@ def host_facts(folder: str) -> dict[str, Any]:
         errors.append("Memory, CPU and Host require Linux")
     else:
         facts = {"Memory": read(_memory), "CPU": read(_processors), "Host": read(_host)}
-    return {**facts, "Disk": read(lambda: _disk(folder)), "CollectionTime": time.time_ns(), "Errors": errors or None}
+    return {**facts, "Disk": read(lambda: _disk(directory)), "CollectionTime": time.time_ns(), "Errors": errors or None}
 
 
 def _memory() -> Mapping[str, Any]:
@@ -111,14 +112,14 @@ def _host_id() -> str:
     return ""
 
 
-def _disk(folder: str) -> Mapping[str, Any]:
-    disk = os.statvfs(folder)
+def _disk(directory: str) -> Mapping[str, Any]:
+    disk = os.statvfs(directory)
     used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
     free = disk.f_bavail * disk.f_frsize
     inodes_used = disk.f_files - disk.f_ffree
     return {
-        "path": folder,
-        "fstype": "" if IS_MACOS else _file_system(folder),
+        "path": directory,
+        "fstype": "" if IS_MACOS else _file_system(directory),
         "total": disk.f_blocks * disk.f_frsize,
         "free": free,
         "used": used,
@@ -130,9 +131,9 @@ def _disk(folder: str) -> Mapping[str, Any]:
     }
 
 
-def _file_system(folder: str) -> str:
-    """Returns the file system type of the mount that contains ``folder``."""
-    path = os.path.realpath(folder)
+def _file_system(directory: str) -> str:
+    """Returns the file system type of the mount that contains ``directory``."""
+    path = os.path.realpath(directory)
     mounts = (line.split()[1:3] for line in Path("/proc/self/mounts").read_text().splitlines())
     above = [(len(place), kind) for place, kind in mounts if f"{path}/".startswith(f"{place.rstrip('/')}/")]
     return max(above, default=(0, ""))[1]

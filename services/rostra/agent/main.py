@@ -40,7 +40,7 @@ from rostra.agent.banner import banner, dev_role_banner
 from rostra.agent.compose.composition import Composition, compose
 from rostra.agent.compose.node import build_checks, build_vitals, external_log
 from rostra.agent.context import ProcessContext, combine
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.node.waiting_port import WaitingPort
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, STOP_LIMIT_S, Process, Role
 from rostra.agent.reloading import Reloader
@@ -53,7 +53,7 @@ from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.agent.workers import WORKER_VARIABLE, end_with_parent
 from rostra.common.files.disk_threads import on_disk
-from rostra.common.files.shared_folder import is_in_consuls
+from rostra.common.files.shared_directory import is_in_consuls
 from rostra.common.loop.wake_ups import take_all_wake_ups
 from rostra.common.model.identity import Identity
 from rostra.common.net.name_lookup import use_name_lookup
@@ -152,8 +152,8 @@ class _Agent:
         _configure_logs(self._loaded.settings.logs)
 
     async def run(self, files: ExitStack) -> int:
-        folder = await self._open_directory(files)
-        context = await self._identify(folder)
+        directory = await self._open_directory(files)
+        context = await self._identify(directory)
         built = compose(context)
         self._process = Process(self._with_monitors(context, built), [self._waiting, *built.doors], built.client_facing)
         signals = SignalHandlers(context, built, self._manager, is_agent=self._role is None)
@@ -187,17 +187,17 @@ class _Agent:
         self._manager.waiting(what)
         return await self._waiting.during(what, work)
 
-    async def _open_directory(self, files: ExitStack) -> DataFolder | None:
+    async def _open_directory(self, files: ExitStack) -> DataDirectory | None:
         """Prepares and locks the data directory. In a secure cluster, this first waits until the node has its certificate."""
-        settings, folder = self._loaded.settings, None
+        settings, directory = self._loaded.settings, None
         if settings.roles.is_replica and settings.server.data_dir:
-            from rostra.agent.replica.folder import temporary_folder
+            from rostra.agent.replica.directory import temporary_directory
 
-            files.enter_context(temporary_folder(Path(settings.server.data_dir)))
+            files.enter_context(temporary_directory(Path(settings.server.data_dir)))
         if settings.roles.dev_dir:
-            from rostra.agent.layout.dev_folder import open_dev_folder
+            from rostra.agent.layout.dev_directory import open_dev_directory
 
-            if (folder := open_dev_folder(settings, files)) is not None:
+            if (directory := open_dev_directory(settings, files)) is not None:
                 logs.show(dev_role_banner(settings))
         if settings.keeps_certificates:
             from rostra.agent.admission.entry import enter
@@ -214,14 +214,14 @@ class _Agent:
 
             take_over(settings)
         if settings.server.data_dir and not settings.roles.is_replica:
-            folder = DataFolder(Path(settings.server.data_dir), settings.roles.run)
-        if folder is not None and self._manager.listens:
-            self._manager.replaces = any(folder.ports(role).is_shared() for role in settings.roles.run)
-        return folder
+            directory = DataDirectory(Path(settings.server.data_dir), settings.roles.run)
+        if directory is not None and self._manager.listens:
+            self._manager.replaces = any(directory.ports(role).is_shared() for role in settings.roles.run)
+        return directory
 
-    async def _identify(self, folder: DataFolder | None) -> ProcessContext:
+    async def _identify(self, directory: DataDirectory | None) -> ProcessContext:
         """Determines the node that this process belongs to. If gossip runs in another process, this waits for it."""
-        settings, path = self._loaded.settings, folder.path if folder is not None else None
+        settings, path = self._loaded.settings, directory.path if directory is not None else None
         wiring = Wiring(settings, self._certificates)
         if not wiring.is_here("gossip") and wiring.addresses("gossip"):
             from rostra.agent.layout.identity import NodeIdentity
@@ -233,7 +233,7 @@ class _Agent:
             if not identity.server and "upstreams.catalog" not in self._loaded.given:
                 settings = wiring.use_servers()
         else:
-            identity, node_enforces = _own_identity(settings, folder), False
+            identity, node_enforces = _own_identity(settings, directory), False
         self._manager.starting()
         reloader = Reloader(self._loaded, self._load, self._manager)
         reloader.register(lambda new: new.logs.level, apply=logs.set_level)
@@ -244,7 +244,7 @@ class _Agent:
             identity=identity,
             wiring=wiring,
             stop=self._stop,
-            folder=folder,
+            directory=directory,
             tokens=AgentTokens(settings.acl, path) if settings.acl.enabled else None,
             node_enforces=node_enforces,
         )
@@ -334,19 +334,19 @@ def _configure_logs(settings: Logs) -> None:
         add_syslog(settings)
 
 
-def _own_identity(settings: Settings, folder: DataFolder | None) -> Identity:
+def _own_identity(settings: Settings, directory: DataDirectory | None) -> Identity:
     """Returns the identity from the settings and the data directory, for a process that cannot get it from another one."""
     node_id = settings.identity.node_id
     name, datacenter = settings.identity.node_name or socket.gethostname(), settings.identity.datacenter or "dc1"
     initial = ""
     if settings.roles.spans_hosts and settings.server.enabled:  # the ID then survives the loss of this directory
         initial = str(uuid.uuid5(uuid.NAMESPACE_DNS, f"{name}.node.{datacenter}.rostra".lower()))
-    if folder is None:
+    if directory is None:
         node_id = node_id or initial or str(uuid.uuid4())
     elif node_id:
-        folder.keep_node_id(node_id)
+        directory.keep_node_id(node_id)
     else:
-        node_id = folder.node_id(initial)
+        node_id = directory.node_id(initial)
     return Identity(
         name=name,
         id=node_id,

@@ -1,7 +1,7 @@
 """Lets several processes of one role serve the same ports (docs/design/processes.md#replacing-a-process).
 
 A new process gets the sockets themselves from one that runs (``SCM_RIGHTS``, unix(7)). So all have one queue of connections and one buffer
-of datagrams, and these stay when a process ends. Only processes that may use the data folder can ask: for all others the port is in use.
+of datagrams, and these stay when a process ends. Only processes that may use the data directory can ask: for all others the port is in use.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ _SO_NETNS_COOKIE: Final = 71
 
 
 class SharedPorts(Ports):
-    """The ports of one process of ``role``, which has the name ``own`` in ``folder``. It answers the others in a thread, because its event
-    loop may be waiting for its own turn."""
+    """The ports of one process of ``role``, which has the name ``own`` in ``directory``. It answers the others in a thread, because its
+    event loop may be waiting for its own turn."""
 
     can_share = True
 
-    def __init__(self, folder: Path, role: str, own: str) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, role: str, own: str) -> None:
+        self._directory = directory
         self._role = role
-        self._path = folder / f"{own}.ports"
+        self._path = directory / f"{own}.ports"
         self._open: dict[str, socket.socket | None] = {}
         """By kind and address. None: gRPC has the socket."""
         self._listener = bind_path("socket for the other processes of the role", str(self._path), Ownership(mode=0o600))
@@ -76,7 +76,7 @@ class SharedPorts(Ports):
     @contextlib.contextmanager
     def _turn(self) -> Iterator[None]:
         """Of two processes that start at the same time, one binds, and the other then asks it."""
-        lock = os.open(self._folder / f"{self._role}.turn", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        lock = os.open(self._directory / f"{self._role}.turn", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             with contextlib.suppress(OSError):  # a file system without locks
                 fcntl.flock(lock, fcntl.LOCK_EX)
@@ -85,7 +85,7 @@ class SharedPorts(Ports):
             os.close(lock)
 
     def _others(self) -> list[Path]:
-        return [path for path in sorted(self._folder.glob(f"{self._role}*.ports")) if path != self._path]
+        return [path for path in sorted(self._directory.glob(f"{self._role}*.ports")) if path != self._path]
 
     def _ask(self, other: Path, name: str) -> tuple[bool, socket.socket | None]:
         """Whether the other process serves the address, and its socket if it can give that."""

@@ -1,8 +1,8 @@
 """The agent's own tokens. The configuration has them, and ``PUT /v1/agent/token/:type`` changes them while the agent runs.
 
-With ``acl.enable_token_persistence``, ``acl-tokens.json`` in the data folder keeps those that the API has set, in Consul's format. As in
+With ``acl.enable_token_persistence``, ``acl-tokens.json`` in the data directory keeps those that the API has set, in Consul's format. As in
 Consul, the file then has precedence over the configuration, and without the setting it is neither read nor written. A process without
-a data folder keeps such tokens in memory.
+a data directory keeps such tokens in memory.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ OLD_SLOTS: Final[Mapping[str, str]] = {
 class AgentTokens:
     """Each property is a secret; empty: the anonymous token."""
 
-    def __init__(self, acl: Acl, folder: Path | None) -> None:
-        """Raises ``RostraError`` if the file is damaged. If ``folder`` is None, nothing is stored."""
-        self._file = folder / FILE if folder is not None and acl.token_persistence else None
-        self._is_kept_elsewhere = folder is None and acl.token_persistence
+    def __init__(self, acl: Acl, directory: Path | None) -> None:
+        """Raises ``RostraError`` if the file is damaged. If ``directory`` is None, nothing is stored."""
+        self._file = directory / FILE if directory is not None and acl.token_persistence else None
+        self._is_kept_elsewhere = directory is None and acl.token_persistence
         self.set_by_api: Mapping[str, str] = {}
         """The secrets that replace the configured ones, by slot."""
         self.after_set: Callable[[], Awaitable[None]] | None = None
@@ -114,7 +114,7 @@ class AgentTokens:
         await self._set(slot, secret, is_first=True)
 
     async def follow(self, slot: str, secret: str) -> None:
-        """Takes a token that another process of the node has set. If both have the same data folder, the file has it already."""
+        """Takes a token that another process of the node has set. If both have the same data directory, the file has it already."""
         await self._set(slot, secret, is_first=False)
 
     async def _set(self, slot: str, secret: str, *, is_first: bool) -> None:

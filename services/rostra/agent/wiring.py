@@ -44,7 +44,7 @@ class Wiring:
         return self._cluster()
 
     def use_servers(self) -> Settings:
-        """For a single role whose node turns out to be a client: it finds the catalogs by gossip, unless the data folder has one (an
+        """For a single role whose node turns out to be a client: it finds the catalogs by gossip, unless the data directory has one (an
         observer). Returns the settings that apply from now on."""
         roles = self._settings.roles
         if len(roles.catalog) == 1 and SERVER_ROLES.isdisjoint(roles.run) and not Path(roles.catalog[0].removeprefix("unix:")).exists():
@@ -117,7 +117,7 @@ class Wiring:
         return self._elsewhere[datacenter].connect(address)
 
     def socket(self, path: Path) -> aio.Channel:
-        """Returns a channel to the socket of a role in the data folder."""
+        """Returns a channel to the socket of a role in the data directory."""
         return self.channel_at("", f"unix:{path}")
 
     def channel_at(self, role: str, address: str) -> aio.Channel:

@@ -57,7 +57,7 @@ log = logging.getLogger("rostra.dns")
 
 class DnsWorkers:
     """Runs ``count`` workers for the node ``identity``. ``upstreams`` are their flags ``-gossip=…`` and ``-catalog=…``.
-    ``parent`` is the name of this process in ``folder``."""
+    ``parent`` is the name of this process in ``directory``."""
 
     name: Final = "dns workers"
 
@@ -65,7 +65,7 @@ class DnsWorkers:
         self,
         count: int,
         identity: Identity,
-        folder: Path,
+        directory: Path,
         upstreams: Sequence[str],
         rng: random.Random,
         *,
@@ -74,7 +74,7 @@ class DnsWorkers:
     ) -> None:
         self._count = count
         self._identity = identity
-        self._file = folder / f"{parent}-workers.json"
+        self._file = directory / f"{parent}-workers.json"
         self._upstreams = upstreams
         self._rng = rng
         self._preloads = preloads

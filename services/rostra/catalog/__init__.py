@@ -21,7 +21,7 @@ Around it:
 ``selection``      plain reads: selects records by permissions and conditions
 ``cluster``        the leader's work on members and servers
 
-One folder for each subject, with its gRPC service:
+One directory for each subject, with its gRPC service:
 
 ``discovery``  nodes, services and checks
 ``streams``    the streams of the agents

@@ -123,7 +123,7 @@ log = logging.getLogger("rostra.catalog")
 
 
 class BackupSettings(Struct, frozen=True):
-    """``to`` is a folder or ``s3://BUCKET/PREFIX``."""
+    """``to`` is a directory or ``s3://BUCKET/PREFIX``."""
 
     to: str
     interval_s: float

@@ -27,7 +27,7 @@ Registration = dict[str, Any]
 
 
 def read_services(paths: Sequence[str]) -> list[Registration]:
-    """The services of all files and folders as registrations, in order. Raises ``ConfigError`` with every problem of every file."""
+    """The services of all files and directories as registrations, in order. Raises ``ConfigError`` with every problem of every file."""
     diagnostics = Diagnostics(checks_support=False)
     services: list[Registration] = []
     for path in [file for given in paths for file in _files(Path(given), diagnostics)]:
@@ -47,7 +47,7 @@ def read_services(paths: Sequence[str]) -> list[Registration]:
 
 
 def _files(path: Path, diagnostics: Diagnostics) -> Sequence[Path]:
-    """The path itself, which may be a pipe. Of a folder, the files that an agent reads."""
+    """The path itself, which may be a pipe. Of a directory, the files that an agent reads."""
     try:
         if not path.is_dir():
             return [path]

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from rostra.cli.output import reason_of
-from rostra.common.files.durable import sync_folder
+from rostra.common.files.durable import sync_directory
 from rostra.common.system import sync_file
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict, Unavailable
@@ -103,7 +103,7 @@ def _created(path: str, mode: int) -> Iterator[IO[bytes]]:
 def _sync_name(path: str) -> None:
     if hasattr(os, "O_DIRECTORY"):  # Windows cannot sync a directory
         with suppress(PermissionError):  # the directory may be writable but not readable
-            sync_folder(Path(path).parent)
+            sync_directory(Path(path).parent)
 
 
 def data_of(argument: str, doing: str = "Error!") -> bytes:

@@ -161,9 +161,9 @@ def _content(path: str) -> str:
         raise BadSetting(f"cannot read the token file {path}: {error}") from error
 
 
-def _files(folder: str) -> list[str]:
-    """All files below the folder: OpenSSL itself only finds those named by a hash of their subject."""
-    return [os.path.join(path, name) for path, _, names in os.walk(folder) for name in sorted(names)]
+def _files(directory: str) -> list[str]:
+    """All files below the directory: OpenSSL itself only finds those named by a hash of their subject."""
+    return [os.path.join(path, name) for path, _, names in os.walk(directory) for name in sorted(names)]
 
 
 def _says_yes(text: str) -> bool:

@@ -4,7 +4,7 @@
 ``node_review``   the same for all processes of a node
 ``key``           one row of the table of settings; ``rows`` has the rows, ``keys`` joins them
 ``flags``         command line and environment variables
-``files``         configuration files and folders
+``files``         configuration files and directories
 ``definitions``   services and checks in configuration files
 ``values``        checks and converts one value
 ``raw_values``    values before the merge, with their origins, and all problems and warnings
@@ -15,7 +15,7 @@
 ``layouts``       rules for processes on another host than gossip
 ``roles``         rules for roles, upstreams and role doors
 ``etcd``          rules for a log on etcd
-``rules``         rules for node, domains, HTTP, server, data folder and watches
+``rules``         rules for node, domains, HTTP, server, data directory and watches
 ``network``       rules for addresses and ports
 ``addresses``     address templates, and the addresses of this machine
 ``tls``           rules for the ``tls`` block; ``cipher_suites`` reads its lists of cipher suites

@@ -1,7 +1,7 @@
 """Rules for a node that gets its certificate from the cluster: by ``-init``, ``-init-from``, ``-invite`` or ``auto_encrypt``
 (docs/design/admission.md). They run before all other rules, and set what a file would set.
 
-The data folder of an admitted node decides, with or without the flags. So a restart never falls back to plaintext.
+The data directory of an admitted node decides, with or without the flags. So a restart never falls back to plaintext.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from rostra.common.admission.cluster_file import MAX_BYTES, ClusterFile, FirstTokens, read_cluster_file
-from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.admission.directory import AdmissionDirectory, Papers
 from rostra.common.admission.invitation import Invite, read_invitation
-from rostra.common.files.shared_folder import own_folder
+from rostra.common.files.shared_directory import own_directory
 from rostra.common.model.admission import MAX_FORMER
 from rostra.common.model.first_index import Saved
 from rostra.common.text.text_files import decode
@@ -60,16 +60,16 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
             diagnostics.problem(merged.origin(path), f"{path} keeps a certificate in the data directory: add -data-dir, and leave -dev out")
             diagnostics.bad_paths.add(path)
         return Admitted()
-    folder = AdmissionFolder(own_folder(values["data_dir"]))
+    directory = AdmissionDirectory(own_directory(values["data_dir"]))
     try:
-        papers = folder.read_papers()
+        papers = directory.read_papers()
     except RostraError as error:
         diagnostics.problem(merged.origin("data_dir"), str(error))
         raise ConfigError(diagnostics.problems) from None  # the later rules would take the node for an open one, and mislead
     if papers is None and not asked:
-        return _auto_encrypt(merged, folder, diagnostics)
-    invite = _invitation(merged, papers, folder, diagnostics)
-    file = _cluster_file(merged, papers, folder, diagnostics)
+        return _auto_encrypt(merged, directory, diagnostics)
+    invite = _invitation(merged, papers, directory, diagnostics)
+    file = _cluster_file(merged, papers, directory, diagnostics)
     if file is not None:
         invite = file.invite(for_servers=True)
     if papers is None and values["init"] and not values["server"]:
@@ -77,14 +77,14 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     on_etcd = values["consensus_engine"] == "etcd"
     if papers is None and on_etcd and values["init"] and not values["init_from"]:
         diagnostics.problem(merged.origin("init"), NO_INIT_ON_ETCD)
-    fixed = _fixed(papers, invite, folder)
+    fixed = _fixed(papers, invite, directory)
     if on_etcd:
         del fixed["bootstrap"], fixed["bootstrap_expect"]  # no election waits for them
     elif (asked[:1] == ["init_from"] and not values["init"]) or (papers is not None and papers.first_tokens.management):
         del fixed["bootstrap_expect"]
     for path, value in fixed.items():
         _fix(merged, path, value, diagnostics)
-    for path, value in _implied(papers, folder, is_server=values["server"]).items():
+    for path, value in _implied(papers, directory, is_server=values["server"]).items():
         if path not in merged.given or (path in UNSET_IF_EMPTY and not values[path]):
             _give(merged, path, value)
     if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
@@ -102,7 +102,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     if papers.is_first:
         extra["admission.backup"] = Saved(papers.backup_index, papers.backup_time_s)
         return Admitted(
-            extra | {"admission.first_tokens": FirstTokens(folder.admin_token())}, founds=int(not papers.servers), papers=papers
+            extra | {"admission.first_tokens": FirstTokens(directory.admin_token())}, founds=int(not papers.servers), papers=papers
         )
     founds = values["bootstrap_expect"] if papers.first_tokens.management else 0
     return Admitted(extra | {"admission.first_tokens": papers.first_tokens}, founds=founds, papers=papers, ports=ports)
@@ -113,13 +113,13 @@ def _hosts_to_join(invite: Invite) -> list[str]:
     return [] if invite.expires_s else [address.rpartition(":")[0] for address in invite.addresses]
 
 
-def _fixed(papers: Papers | None, invite: Invite | None, folder: AdmissionFolder) -> dict[str, Value]:
+def _fixed(papers: Papers | None, invite: Invite | None, directory: AdmissionDirectory) -> dict[str, Value]:
     """The settings that no source may change."""
     fixed: dict[str, Value] = {
-        f"{AGENTS}.ca_file": str(folder.authority),
+        f"{AGENTS}.ca_file": str(directory.authority),
         f"{AGENTS}.ca_path": "",
-        f"{AGENTS}.cert_file": str(folder.certificate),
-        f"{AGENTS}.key_file": str(folder.key),
+        f"{AGENTS}.cert_file": str(directory.certificate),
+        f"{AGENTS}.key_file": str(directory.key),
         f"{AGENTS}.verify_incoming": True,
         f"{AGENTS}.verify_server_hostname": True,
         "acl.enabled": True,
@@ -135,17 +135,17 @@ def _fixed(papers: Papers | None, invite: Invite | None, folder: AdmissionFolder
     return fixed
 
 
-def _implied(papers: Papers | None, folder: AdmissionFolder, *, is_server: bool) -> dict[str, Value]:
+def _implied(papers: Papers | None, directory: AdmissionDirectory, *, is_server: bool) -> dict[str, Value]:
     """The defaults of an admitted node."""
     implied: dict[str, Value] = {"acl.default_policy": "deny", "datacenter": "dc1"}
     if is_server:
-        implied["backup.to"] = str(folder.data / "backups")
+        implied["backup.to"] = str(directory.data / "backups")
     if papers is not None:
         implied |= {"acl.tokens.agent": papers.token, "acl.tokens.dns": papers.token}
     return implied
 
 
-def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, diagnostics: Diagnostics) -> Invite | None:
+def _invitation(merged: Merged, papers: Papers | None, directory: AdmissionDirectory, diagnostics: Diagnostics) -> Invite | None:
     """Reads the invitation. An admitted node needs none, so it only refuses one that is surely of another cluster."""
     path = "invite" if merged.values["invite"] else "invite_file"
     if not (text := merged.values[path]):
@@ -167,11 +167,11 @@ def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, 
     if papers is None:
         merged.derive("invite", text, merged.origins[path])
     elif _is_of_other_cluster(papers, invite):
-        diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {folder.data}: use an empty data directory")
+        diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {directory.data}: use an empty data directory")
     return invite
 
 
-def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder, diagnostics: Diagnostics) -> ClusterFile | None:
+def _cluster_file(merged: Merged, papers: Papers | None, directory: AdmissionDirectory, diagnostics: Diagnostics) -> ClusterFile | None:
     """Reads the file of ``init_from``. The setting stays only for a backup, which implies ``init``. An admitted node needs no file, so it
     only refuses one that is surely of another cluster."""
     path, origin = merged.values["init_from"], merged.origin("init_from")
@@ -194,9 +194,11 @@ def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder
     if merged.values["init"]:
         diagnostics.problem(merged.origin("init"), f"leave init out: with {path}, all servers start the same way, with -bootstrap-expect")
     elif papers is not None and _is_of_other_cluster(papers, file.invite(for_servers=True), file.heritage.fingerprints):
-        diagnostics.problem(origin, f"{path} is of another cluster than {folder.data}: use this cluster's file, or an empty data directory")
+        diagnostics.problem(
+            origin, f"{path} is of another cluster than {directory.data}: use this cluster's file, or an empty data directory"
+        )
     elif papers is not None and not papers.is_server:
-        diagnostics.problem(origin, f"{folder.data} is the data directory of a client: use an empty one for a server")
+        diagnostics.problem(origin, f"{directory.data} is the data directory of a client: use an empty one for a server")
     merged.derive("init_from", "", merged.origins["init_from"])
     return file
 
@@ -224,7 +226,7 @@ def is_pipe(path: str) -> bool:
 
 
 def _unless_backup(path: str) -> bytes | None:
-    """The content of the file; None for a backup, which a bucket, a folder or a pipe can hold too."""
+    """The content of the file; None for a backup, which a bucket, a directory or a pipe can hold too."""
     from rostra.common.backup.archive import GZIP_MAGIC, is_sealed  # only -init-from pays for it
 
     if "://" in path or (os.path.exists(path) and not os.path.isfile(path)):
@@ -262,7 +264,7 @@ def _give(merged: Merged, path: str, value: Value, origin: str = ORIGIN) -> None
     merged.given.add(path)
 
 
-def _auto_encrypt(merged: Merged, folder: AdmissionFolder, diagnostics: Diagnostics) -> Admitted:
+def _auto_encrypt(merged: Merged, directory: AdmissionDirectory, diagnostics: Diagnostics) -> Admitted:
     """A client gets its certificate from a server."""
     values = merged.values
     if not values["auto_encrypt.tls"]:
@@ -275,8 +277,8 @@ def _auto_encrypt(merged: Merged, folder: AdmissionFolder, diagnostics: Diagnost
             ip_address(text)
         except ValueError:
             diagnostics.problem(merged.origin("auto_encrypt.ip_san"), f"auto_encrypt.ip_san: {shown(text)} is not an IP address")
-    _give(merged, f"{AGENTS}.cert_file", str(folder.certificate), merged.origins["auto_encrypt.tls"])
-    _give(merged, f"{AGENTS}.key_file", str(folder.key), merged.origins["auto_encrypt.tls"])
+    _give(merged, f"{AGENTS}.cert_file", str(directory.certificate), merged.origins["auto_encrypt.tls"])
+    _give(merged, f"{AGENTS}.key_file", str(directory.key), merged.origins["auto_encrypt.tls"])
     return Admitted({f"{AGENTS}.renews_itself": True})
 
 
@@ -303,4 +305,4 @@ def settle_issuing(merged: Merged, admitted: Admitted, diagnostics: Diagnostics)
         return {}
     if not values["acl.enabled"]:
         diagnostics.warn(merged.origin(path), "without access control, anyone who can connect to ports.admission gets a certificate")
-    return {"admission.issues": True, f"{AGENTS}.client_authorities": str(AdmissionFolder(values["data_dir"]).client_authorities)}
+    return {"admission.issues": True, f"{AGENTS}.client_authorities": str(AdmissionDirectory(values["data_dir"]).client_authorities)}

@@ -1,4 +1,4 @@
-"""Reads configuration files and folders, in ascending order of precedence, and the fragments of ``-hcl``."""
+"""Reads configuration files and directories, in ascending order of precedence, and the fragments of ``-hcl``."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def list_files(flags: Sequence[Flag], config_format: str, diagnostics: Diagnosti
     found: dict[tuple[str, str], tuple[str, Path]] = {}
     for flag in flags:
         if flag.key in (FLAGS["config-file"], FLAGS["config-dir"]):
-            path = Path(flag.text)  # as in Consul, both flags accept files and folders
+            path = Path(flag.text)  # as in Consul, both flags accept files and directories
             for file in _files_in(path, flag.name, config_format, diagnostics) if path.is_dir() else (path,):
                 identity = (os.path.realpath(file.parent), file.name)
                 found.pop(identity, None)
@@ -76,14 +76,14 @@ def _note_strings(value: object) -> None:
             _note_strings(node.value)
 
 
-def _files_in(folder: Path, flag: str, config_format: str, diagnostics: Diagnostics) -> Iterator[Path]:
-    """Yields the files of a folder in lexical order, without its subfolders. If ``config_format`` is empty, skips files with another
+def _files_in(directory: Path, flag: str, config_format: str, diagnostics: Diagnostics) -> Iterator[Path]:
+    """Yields the files of a directory in lexical order, without its subfolders. If ``config_format`` is empty, skips files with another
     extension, with a warning."""
     try:
-        names = sorted(folder.iterdir())
+        names = sorted(directory.iterdir())
     except OSError as error:
         diagnostics.is_partial = True
-        diagnostics.problem(f"{flag} {folder}", (error.strerror or str(error)).lower())
+        diagnostics.problem(f"{flag} {directory}", (error.strerror or str(error)).lower())
         return
     for path in names:
         if path.is_dir():
@@ -92,7 +92,7 @@ def _files_in(folder: Path, flag: str, config_format: str, diagnostics: Diagnost
             yield path
         else:
             reason = _NO_FORMAT if path.is_file() else "it is a link to nothing, or no file"
-            diagnostics.skip_file(f"{flag} {folder}", f"{path.name} is not read: {reason}")
+            diagnostics.skip_file(f"{flag} {directory}", f"{path.name} is not read: {reason}")
 
 
 def _read_file(path: Path, flag: str, config_format: str, diagnostics: Diagnostics) -> None:

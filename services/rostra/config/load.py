@@ -89,9 +89,9 @@ class Review(msgspec.Struct, frozen=True):
 def load(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Loaded:
     """Returns the settings for an agent, or for a single role if ``role`` is set. ``argv`` has the arguments of the command.
 
-    Precedence, lowest first: defaults, changes by ``-dev``, files and folders in the order of the command line, variables, flags, and the
-    fragments of ``-hcl``, which override everything in Consul too. Raises ``ConfigError`` with all problems. ``machine`` provides host name
-    and addresses; the default is this machine, and tests pass another one.
+    Precedence, lowest first: defaults, changes by ``-dev``, files and directories in the order of the command line, variables, flags, and
+    the fragments of ``-hcl``, which override everything in Consul too. Raises ``ConfigError`` with all problems. ``machine`` provides host
+    name and addresses; the default is this machine, and tests pass another one.
     """
     return review(argv, environ, role=role, machine=machine).require()
 

@@ -13,7 +13,7 @@ from rostra.config.raw_values import Diagnostics
 from rostra.config.roles import WITHOUT_DOOR
 from rostra.config.rules import LABEL_MAX
 
-FOLDER_PREFIX: Final = "rostra-replica-"
+DIRECTORY_PREFIX: Final = "rostra-replica-"
 
 _PER_CLIENT: Final = ("limits.http_max_conns_per_client", "limits.http_max_watch_conns_per_client")
 """Off unless one of them is set, because all clients behind a balancer have its address."""
@@ -41,7 +41,8 @@ REFUSED_WITH_SERVERS: Final = {
 
 
 def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> None:
-    """Reports what contradicts ``-servers``, and decides the name and the folder of a replica. Must run before the rules of admission."""
+    """Reports what contradicts ``-servers``, and decides the name and the directory of a replica. Must run before the rules of
+    admission."""
     values, origin = merged.values, merged.origin("servers")
     if not values["servers"]:
         return
@@ -64,9 +65,9 @@ def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnosti
         for path in _PER_CLIENT:
             merged.derive(path, 0, origin)
     merged.derive("node_name", _name(values["node_name"] or machine.host_name), origin)
-    parent = values["data_dir"] or os.environ.get("TMPDIR") or "/tmp"  # noqa: S108 (the name is random, and the folder must be new)
+    parent = values["data_dir"] or os.environ.get("TMPDIR") or "/tmp"  # noqa: S108 (the name is random, and the directory must be new)
     has_files = values["invite"] or values["invite_file"]
-    merged.derive("data_dir", os.path.join(parent, FOLDER_PREFIX + _suffix()) if has_files else "", origin)
+    merged.derive("data_dir", os.path.join(parent, DIRECTORY_PREFIX + _suffix()) if has_files else "", origin)
 
 
 def settle_replica_address(merged: Merged, machine: Machine) -> None:
@@ -80,7 +81,7 @@ def settle_replica_address(merged: Merged, machine: Machine) -> None:
 
 @cache
 def _suffix() -> str:
-    """Returns the end of the name and of the folder. It is new at each start, and stays when the configuration is read again."""
+    """Returns the end of the name and of the directory. It is new at each start, and stays when the configuration is read again."""
     return os.urandom(4).hex()
 
 

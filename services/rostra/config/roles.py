@@ -26,7 +26,7 @@ The gateway passes services and checks to local."""
 CLIENT_ROLES = ("gossip", "dns", "gateway", "local")
 SERVER_ROLES = frozenset({"consensus", "catalog"})
 KEEPERS = frozenset({"gossip", "consensus", "local"})
-"""Roles that store data in the data folder."""
+"""Roles that store data in the data directory."""
 WITHOUT_DOOR = frozenset({"gateway", "dns"})
 """Roles without role door, because no other role calls them."""
 

@@ -1,11 +1,11 @@
-"""Rules between settings, and values that follow from them: node, domains, HTTP, server, data folder, backups, watches."""
+"""Rules between settings, and values that follow from them: node, domains, HTTP, server, data directory, backups, watches."""
 
 from __future__ import annotations
 
 import re
 import uuid
 
-from rostra.common.files.shared_folder import own_folder
+from rostra.common.files.shared_directory import own_directory
 from rostra.common.programs.look_ups import KEYS, LookUp, kubeconfig_of, require_extra
 from rostra.common.system import SOCKET_PATH_MAX
 from rostra.common.watches.plans import OF_THE_MESH, Plan, read_plan
@@ -270,16 +270,16 @@ def has_room_for_sockets(directory: str) -> bool:
 
 
 def settle_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> None:
-    """Decides the data folder. With ``-dev`` there is none; otherwise all roles that store data need it."""
+    """Decides the data directory. With ``-dev`` there is none; otherwise all roles that store data need it."""
     values = merged.values
     if is_dev:
         if values["data_dir"]:
             diagnostics.ignore(merged.origin("data_dir"), "data_dir is not used: with -dev nothing is stored")
         merged.derive("data_dir", "", "-dev")
         return
-    if values["servers"]:  # the folder of a replica has no sockets
+    if values["servers"]:  # the directory of a replica has no sockets
         return
-    if values["data_dir"] and (own := own_folder(values["data_dir"])) != values["data_dir"]:
+    if values["data_dir"] and (own := own_directory(values["data_dir"])) != values["data_dir"]:
         merged.derive("data_dir", own, merged.origins["data_dir"])
     if not has_room_for_sockets(values["data_dir"]):
         room = SOCKET_PATH_MAX - len(_LONGEST_SOCKET)

@@ -133,7 +133,7 @@ class Server(Group, frozen=True):
 
 
 class Etcd(Group, frozen=True):
-    """Where the log is if it is not in the data folder. ``endpoints`` are HOST:PORT."""
+    """Where the log is if it is not in the data directory. ``endpoints`` are HOST:PORT."""
 
     engine: str
     """raft or etcd. With raft, the other settings have no effect."""
@@ -430,7 +430,7 @@ class Admission(Group, frozen=True):
     node_key: bytes = b""
     """The private key of ``node_key_file``, in PEM."""
     is_apart: bool = False
-    """Whether this process has that key, and keeps its own admission files because gossip has another folder."""
+    """Whether this process has that key, and keeps its own admission files because gossip has another directory."""
     known_ports: tuple[str, ...] = ()
     """With that key: the admission ports that the invitation or ``cluster.json`` names."""
 
@@ -483,7 +483,7 @@ class Roles(Group, frozen=True):
     catalog_by_gossip: bool
     """Whether the catalogs are those of the servers in the gossip member list. ``catalog`` is then empty."""
     grpc_addr: str
-    """TCP address of the role door; empty: only the socket in the data folder, if there is one."""
+    """TCP address of the role door; empty: only the socket in the data directory, if there is one."""
     full_gateway: bool
     observer: bool
     servers: tuple[str, ...]

@@ -1,7 +1,7 @@
 """The consensus role: a replicated log of opaque commands.
 Its entry point is ``rostra.agent.compose.consensus``.
 
-This package does not know what a command means, and no other package may depend on the engine. Each folder imports only those above it:
+This package does not know what a command means, and no other package may depend on the engine. Each directory imports only those above it:
 
 ``core``     the Raft protocol, without clock, disk and network
 ``storage``  the log and the snapshots on disk

@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.files.durable import make_folder, replace_file
+from rostra.common.files.durable import make_directory, replace_file
 from rostra.errors import BadRequest, ConfigError
 from rostra.gossip.wire.keyring import decode_key, encode_key
 
@@ -57,12 +57,12 @@ class _PeersFile(msgspec.Struct):
 
 
 class PoolStorage:
-    """The files of one pool in ``folder``, which is created at the first write. Without ``keeps_keys``, the keyring is neither read nor
+    """The files of one pool in ``directory``, which is created at the first write. Without ``keeps_keys``, the keyring is neither read nor
     written, even if the file exists."""
 
-    def __init__(self, folder: Path, pool: str, *, keeps_keys: bool = True) -> None:
-        self._peers_file = folder / f"{pool}.peers"
-        self.keyring_file = folder / f"{pool}.keyring"
+    def __init__(self, directory: Path, pool: str, *, keeps_keys: bool = True) -> None:
+        self._peers_file = directory / f"{pool}.peers"
+        self.keyring_file = directory / f"{pool}.keyring"
         self._keeps_keys = keeps_keys
         self._writing = threading.Lock()  # peers are written in a thread, which may outlive the task that started it
 
@@ -104,5 +104,5 @@ class PoolStorage:
 
 
 def _replace(path: Path, content: bytes) -> None:
-    make_folder(path.parent)
+    make_directory(path.parent)
     replace_file(path, content)

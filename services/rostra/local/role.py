@@ -41,11 +41,11 @@ if TYPE_CHECKING:
 
 
 class LocalSettings(Struct, frozen=True):
-    """``folder`` has the stored registrations; None: nothing is stored. ``services`` and ``checks`` come from configuration files. Their
+    """``directory`` has the stored registrations; None: nothing is stored. ``services`` and ``checks`` come from configuration files. Their
     checks may be scripts if either permission is set. Registered script checks need ``enable_script_checks``. ``is_moving``: the node
     moves from Consul, and its restarts must end no session. ``sources`` define further services."""
 
-    folder: Path | None = None
+    directory: Path | None = None
     services: Sequence[Mapping[str, Any]] = ()
     checks: Sequence[Mapping[str, Any]] = ()
     enable_script_checks: bool = False
@@ -98,10 +98,10 @@ class LocalRole:
         later = self._writes.schedule
         self._driver = LocalDriver(
             state=state,
-            store=LocalStore(settings.folder),
-            ttl_states=TtlStates(settings.folder / "ttl" if settings.folder is not None else None, schedule=later),
-            results=KeptResults(settings.folder / "results" if settings.folder is not None else None, boot_id(), later),
-            tag_file=TagFile(settings.folder, later),
+            store=LocalStore(settings.directory),
+            ttl_states=TtlStates(settings.directory / "ttl" if settings.directory is not None else None, schedule=later),
+            results=KeptResults(settings.directory / "results" if settings.directory is not None else None, boot_id(), later),
+            tag_file=TagFile(settings.directory, later),
             writes=self._writes,
             reader=reader,
             population=population,

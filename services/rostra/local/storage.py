@@ -24,7 +24,7 @@ from typing import Final
 import lmdb
 from google.protobuf.message import DecodeError
 
-from rostra.common.files.durable import changing_folder, make_folder
+from rostra.common.files.durable import changing_directory, make_directory
 from rostra.common.lmdb_check import DAMAGE, check_table
 from rostra.common.model.catalog import Check, Service
 from rostra.common.model.proto import check_from_proto, check_to_proto, service_from_proto, service_to_proto
@@ -52,10 +52,11 @@ _DAMAGED: Final = (
 
 
 class LocalStore:
-    """The file ``registrations.mdb`` in ``folder``. Only one process at a time may open it. If ``folder`` is None, nothing is stored."""
+    """The file ``registrations.mdb`` in ``directory``. Only one process at a time may open it. If ``directory`` is None, nothing is
+    stored."""
 
-    def __init__(self, folder: Path | None) -> None:
-        self._path = folder / "registrations.mdb" if folder is not None else None
+    def __init__(self, directory: Path | None) -> None:
+        self._path = directory / "registrations.mdb" if directory is not None else None
         self._environment: lmdb.Environment | None = None
         self._failure = ""
 
@@ -68,7 +69,7 @@ class LocalStore:
         if self._path is None:
             return {}
         try:
-            make_folder(self._path.parent)
+            make_directory(self._path.parent)
             if self._path.exists():
                 _check(self._path)
             else:
@@ -135,7 +136,7 @@ def _create(path: Path) -> None:
         environment.begin(write=True) as transaction,
     ):
         transaction.put(b"version", VERSION)
-    with changing_folder(path.parent):
+    with changing_directory(path.parent):
         scratch.replace(path)
 
 

@@ -41,11 +41,12 @@ class TtlState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class TtlStates:
-    """The files in ``folder``. If ``folder`` is None, nothing is stored. A state that was stored with another ``boot`` has expired."""
+    """The files in ``directory``. If ``directory`` is None, nothing is stored. A state that was stored with another ``boot`` has
+    expired."""
 
-    def __init__(self, folder: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
+    def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
         self._schedule = schedule
-        self._folder = folder
+        self._directory = directory
         self._boot = boot
         self._has_failed = False
         self._files: dict[str, tuple[str, int]] = {}
@@ -55,7 +56,7 @@ class TtlStates:
         """Returns check ID, status, output and remaining seconds of each state that has not expired at ``now`` (wall clock). Removes
         expired files, and with a warning unreadable ones."""
         found = []
-        for path in sorted(self._folder.glob(OWN_NAMES)) if self._folder is not None and self._folder.is_dir() else ():
+        for path in sorted(self._directory.glob(OWN_NAMES)) if self._directory is not None and self._directory.is_dir() else ():
             try:
                 state = msgspec.json.decode(path.read_bytes(), type=TtlState)
                 status = HealthStatus(state.status)
@@ -72,19 +73,19 @@ class TtlStates:
 
     def keep(self, check_id: str, status: HealthStatus, output: str, expires: float) -> None:
         """Replaces the stored state. Logs the first of several consecutive failures."""
-        if self._folder is None:
+        if self._directory is None:
             return
         data = msgspec.json.encode(TtlState(check_id, status.value, output, expires, self._boot))
-        self._schedule((self, check_id), partial(self._store, self._folder, check_id, data))
+        self._schedule((self, check_id), partial(self._store, self._directory, check_id, data))
 
-    def _store(self, folder: Path, check_id: str, data: bytes | None) -> None:
+    def _store(self, directory: Path, check_id: str, data: bytes | None) -> None:
         """Writes the file, or removes it if ``data`` is None."""
         try:
             if data is None:
                 self._files.pop(check_id, None)
-                self._path(folder, check_id).unlink(missing_ok=True)
+                self._path(directory, check_id).unlink(missing_ok=True)
             elif not self._overwrite(check_id, data):
-                self._replace(folder, check_id, data + b" " * SPARE_BYTES)
+                self._replace(directory, check_id, data + b" " * SPARE_BYTES)
             self._has_failed = False
         except OSError as error:
             if not self._has_failed:
@@ -105,14 +106,14 @@ class TtlStates:
         finally:
             os.close(descriptor)
 
-    def _replace(self, folder: Path, check_id: str, data: bytes) -> None:
+    def _replace(self, directory: Path, check_id: str, data: bytes) -> None:
         self._files.pop(check_id, None)
-        path = self._path(folder, check_id)
+        path = self._path(directory, check_id)
         scratch = path.with_suffix(".new")
         try:
             descriptor = os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         except FileNotFoundError:
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             descriptor = os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         with open(descriptor, "wb") as file:
             file.write(data)
@@ -122,8 +123,8 @@ class TtlStates:
 
     def forget(self, check_id: str) -> None:
         """Removes the state of a check that was removed."""
-        if self._folder is not None:
-            self._schedule((self, check_id), partial(self._store, self._folder, check_id, None))
+        if self._directory is not None:
+            self._schedule((self, check_id), partial(self._store, self._directory, check_id, None))
 
-    def _path(self, folder: Path, check_id: str) -> Path:
-        return folder / (hashlib.sha256(check_id.encode()).hexdigest()[:32] + SUFFIX)
+    def _path(self, directory: Path, check_id: str) -> Path:
+        return directory / (hashlib.sha256(check_id.encode()).hexdigest()[:32] + SUFFIX)

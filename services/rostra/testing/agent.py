@@ -36,10 +36,10 @@ Endpoint = tuple[str, int]
 
 
 class Fork(Protocol):
-    """Starts an agent in ``folder``. ``standard``: its standard input, output and error."""
+    """Starts an agent in ``directory``. ``standard``: its standard input, output and error."""
 
     def __call__(
-        self, folder: Path, arguments: Sequence[str], variables: Mapping[str, str], standard: Sequence[int]
+        self, directory: Path, arguments: Sequence[str], variables: Mapping[str, str], standard: Sequence[int]
     ) -> Forked | Spawned: ...
 
 
@@ -54,7 +54,7 @@ class Agent:
     object carry, if access control is on.
     """
 
-    def __init__(self, fork: Fork, folder: Path, name: str, host: str, flags: Sequence[str], token: str = "") -> None:
+    def __init__(self, fork: Fork, directory: Path, name: str, host: str, flags: Sequence[str], token: str = "") -> None:
         """Starts the agent, and does not wait for it. Tests use the fixture ``rostra_agent``."""
         self.name = name
         self._reservation = ExitStack()
@@ -67,12 +67,12 @@ class Agent:
         self.host = host
         self.token = token
         self._fork = fork
-        self._folder = folder
+        self._directory = directory
         self._client: Client | None = None
         self._faults: dict[tuple[str, ...], Mapping[str, object]] = {}
-        self._log = folder / "log"
+        self._log = directory / "log"
         self._arguments = ["agent", f"-node={name}", f"-bind={host}", f"-client={host}", *self.ports.flags(), *flags]
-        folder.mkdir()
+        directory.mkdir()
         self._launch()
 
     def __repr__(self) -> str:
@@ -176,7 +176,7 @@ class Agent:
             self._client.close()
         self._disconnect()
         self._reservation.close()
-        shutil.rmtree(self._folder, ignore_errors=True)
+        shutil.rmtree(self._directory, ignore_errors=True)
 
     def wait_until_ready(self, servers: int = 1) -> None:
         """Returns when the agent serves and finds ``servers`` healthy servers in its catalog. Raises ``AgentFailed`` if it does not."""
@@ -221,7 +221,7 @@ class Agent:
         variables = {"NOTIFY_SOCKET": os.fsdecode(self._news.getsockname()).replace("\0", "@")}
         try:
             with theirs, self._log.open("ab") as log:
-                self._process = self._fork(self._folder, self._arguments, variables, (theirs.fileno(), log.fileno(), log.fileno()))
+                self._process = self._fork(self._directory, self._arguments, variables, (theirs.fileno(), log.fileno(), log.fileno()))
         except AgentFailed:
             self._sockets.close()
             raise

@@ -34,7 +34,7 @@ _HUNG_UP: Final = 0
 
 
 def main() -> NoReturn:
-    """Serves a test run, whose agents take orders (``faults``). The argument is the folder of the run, which is deleted at the end."""
+    """Serves a test run, whose agents take orders (``faults``). The argument is the directory of the run, which is deleted at the end."""
     from rostra.testing import faults
 
     faults.install_clock()
@@ -49,7 +49,7 @@ def main() -> NoReturn:
         os.environ[PARENT_VARIABLE] = str(os.getppid())  # so that the agent also ends if this process is killed
         faults.obey()
 
-    code = serve(prepare, folder=sys.argv[1])
+    code = serve(prepare, directory=sys.argv[1])
     sys.stdout.flush()
     os._exit(code)  # to take all modules apart would take longer than to start an agent
 
@@ -80,8 +80,8 @@ def _prepare_metrics() -> None:
                 Handlers().add(getattr(module, f"add_{service}Servicer_to_server"), servicer)
 
 
-def serve(prepare: Callable[[Mapping[str, Any]], object], folder: str = "") -> int:
-    """Forks agents until the other end of standard input is closed; then deletes ``folder``. In an agent, calls ``prepare`` with the
+def serve(prepare: Callable[[Mapping[str, Any]], object], directory: str = "") -> int:
+    """Forks agents until the other end of standard input is closed; then deletes ``directory``. In an agent, calls ``prepare`` with the
     request, runs the command line and returns its exit code."""
     variables = frozenset(os.environ)
     requests = socket.socket(fileno=os.dup(0))
@@ -100,8 +100,8 @@ def serve(prepare: Callable[[Mapping[str, Any]], object], folder: str = "") -> i
                 request, files, _, _ = socket.recv_fds(requests, REQUEST_MAX, FILES)
                 if not request:
                     ended.kill_all()
-                    if folder:
-                        shutil.rmtree(folder, ignore_errors=True)
+                    if directory:
+                        shutil.rmtree(directory, ignore_errors=True)
                     return 0
                 *standard, status = files
                 pid = os.fork()

@@ -29,10 +29,12 @@ class ForkServer:
         )
         theirs.close()
 
-    def start(self, folder: Path, environment: Mapping[str, str], arguments: Sequence[str], standard: Sequence[int], **more: Any) -> Forked:
-        """Runs ``rostra ARGUMENTS`` in ``folder``. ``standard`` are its standard input, output and error, which stay the caller's. ``more``
-        is for the fork server's ``prepare``. Raises ``OSError`` if the fork server has ended."""
-        request = json.dumps({"folder": str(folder), "environment": dict(environment), "arguments": list(arguments), **more})
+    def start(
+        self, directory: Path, environment: Mapping[str, str], arguments: Sequence[str], standard: Sequence[int], **more: Any
+    ) -> Forked:
+        """Runs ``rostra ARGUMENTS`` in ``directory``. ``standard`` are its standard input, output and error, which stay the caller's.
+        ``more`` is for the fork server's ``prepare``. Raises ``OSError`` if the fork server has ended."""
+        request = json.dumps({"folder": str(directory), "environment": dict(environment), "arguments": list(arguments), **more})
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs, contextlib.suppress(OSError):  # it has ended: nobody will answer
             socket.send_fds(self._requests, [request.encode()], [*standard, theirs.fileno()])

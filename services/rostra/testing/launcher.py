@@ -24,15 +24,15 @@ _OF_AGENTS: Final = ("CONSUL_", "ROSTRA_", "NOTIFY_SOCKET", "WATCHDOG_")
 
 
 class Launcher:
-    """Starts agents with addresses of ``network``. They and their folders are gone after ``close``, or when this process has ended."""
+    """Starts agents with addresses of ``network``. They and their directories are gone after ``close``, or when this process has ended."""
 
     def __init__(self, network: str = NETWORK) -> None:
         self._addresses = addresses(network)
         self._numbers = itertools.count(1)
-        self._folder = Path(tempfile.mkdtemp(prefix="rostra-test-"))
+        self._directory = Path(tempfile.mkdtemp(prefix="rostra-test-"))
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith(_OF_AGENTS)}
-        self._errors = self._folder / "errors"
-        command = [sys.executable, "-P", "-m", "rostra.testing.fork_server", str(self._folder)]
+        self._errors = self._directory / "errors"
+        command = [sys.executable, "-P", "-m", "rostra.testing.fork_server", str(self._directory)]
         with self._errors.open("wb") as errors:
             self._server = Spawner() if IS_MACOS else ForkServer(command, self._environment, errors.fileno())
 
@@ -44,15 +44,15 @@ class Launcher:
     def fork(self, flags: Sequence[str], name: str, token: str = "") -> Agent:
         """As ``start``, but of any kind."""
         flags = (*_access_control(token), *flags)
-        return Agent(self._fork, self._folder / str(next(self._numbers)), name, next(self._addresses), flags, token)
+        return Agent(self._fork, self._directory / str(next(self._numbers)), name, next(self._addresses), flags, token)
 
     def close(self) -> None:
         self._server.close()
-        shutil.rmtree(self._folder, ignore_errors=True)  # a fork server has removed it, unless it was killed
+        shutil.rmtree(self._directory, ignore_errors=True)  # a fork server has removed it, unless it was killed
 
-    def _fork(self, folder: Path, arguments: Sequence[str], variables: Mapping[str, str], standard: Sequence[int]) -> Forked | Spawned:
+    def _fork(self, directory: Path, arguments: Sequence[str], variables: Mapping[str, str], standard: Sequence[int]) -> Forked | Spawned:
         try:
-            return self._server.start(folder, {**self._environment, **variables}, arguments, standard)
+            return self._server.start(directory, {**self._environment, **variables}, arguments, standard)
         except OSError as error:
             raise AgentFailed(f"{error}\n{self._errors.read_text(errors='backslashreplace')}") from None
 

@@ -35,11 +35,11 @@ class Spawner:
     def __init__(self) -> None:
         self._running: list[Spawned] = []
 
-    def start(self, folder: Path, environment: Mapping[str, str], arguments: Sequence[str], standard: Sequence[int]) -> Spawned:
-        """Runs ``rostra ARGUMENTS`` in ``folder``. ``standard`` are its standard input, output and error."""
+    def start(self, directory: Path, environment: Mapping[str, str], arguments: Sequence[str], standard: Sequence[int]) -> Spawned:
+        """Runs ``rostra ARGUMENTS`` in ``directory``. ``standard`` are its standard input, output and error."""
         stdin, stdout, stderr = standard
         command = [sys.executable, "-P", "-m", "rostra.testing.spawned", str(os.getpid()), *arguments]
-        process = Spawned(command, cwd=folder, env=environment, stdin=stdin, stdout=stdout, stderr=stderr, start_new_session=True)
+        process = Spawned(command, cwd=directory, env=environment, stdin=stdin, stdout=stdout, stderr=stderr, start_new_session=True)
         self._running = [*(each for each in self._running if each.poll() is None), process]
         return process
 

@@ -48,26 +48,28 @@ class Broken(AssertionError):
 class Pair:
     """Both agents, from entering to leaving."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._running: dict[str, Running] = {}
         self._ids: dict[bytes, bytes] = {}
         self._others = contextlib.ExitStack()
 
     def __enter__(self) -> Pair:
-        self._others.enter_context(hostile(self._folder / "engine", 1))
-        pki = Pki(self._folder / "tls")
+        self._others.enter_context(hostile(self._directory / "engine", 1))
+        pki = Pki(self._directory / "tls")
         pki.make()
         program = this_rostra()
         # Checks of containers must reach no engine of this machine.
-        program = dataclasses.replace(program, environment={**program.environment, "DOCKER_HOST": f"unix://{self._folder}/engine"})
+        program = dataclasses.replace(program, environment={**program.environment, "DOCKER_HOST": f"unix://{self._directory}/engine"})
         try:
             for name, address in ADDRESSES.items():
                 flags = [f"-node={name}", f"-node-id={IDS[name]}", f"-bind={address}", f"-client={address}", f"-recursor={HOST}"]
-                flags += [f"-data-dir={self._folder / name}", f"-metrics-addr={address}:9102", f"-hcl={SETTINGS}"]
-                flags += [f'-hcl=tls {{ https {{ cert_file = "{pki.folder}/server.pem" key_file = "{pki.folder}/server-key.pem" }} }}']
+                flags += [f"-data-dir={self._directory / name}", f"-metrics-addr={address}:9102", f"-hcl={SETTINGS}"]
+                flags += [
+                    f'-hcl=tls {{ https {{ cert_file = "{pki.directory}/server.pem" key_file = "{pki.directory}/server-key.pem" }} }}'
+                ]
                 flags += ["-server", "-bootstrap"] if name == "server" else [f"-retry-join={ADDRESSES['server']}"]
-                self._running[name] = Running(program, self._folder / f"{name}-home", ["agent", *flags])
+                self._running[name] = Running(program, self._directory / f"{name}-home", ["agent", *flags])
             eventually(self._is_ready, START_LIMIT_S, "both agents serve")
             self._ids = self._learn_ids()
         except BaseException:
@@ -89,7 +91,7 @@ class Pair:
         role = {"GossipService": "gossip", "ConsensusService": "consensus", "AgentService": "local", "DnsService": "dns"}.get(
             service, "catalog"
         )
-        return f"unix:{self._folder / message.agent}/{role}.sock"
+        return f"unix:{self._directory / message.agent}/{role}.sock"
 
     def with_ids(self, data: bytes) -> bytes:
         """The message with the IDs that these agents really have."""

@@ -45,7 +45,7 @@ def batches(seed: int, count: int, pair: Pair) -> Iterator[Sequence[Message]]:
 
 def first_break(messages: Sequence[Message], size: int) -> tuple[Sequence[Message], str] | None:
     """Gives new agents ``size`` of these at a time: those after which they are broken, and how."""
-    with tempfile.TemporaryDirectory() as folder, Pair(Path(folder)) as pair, Sender(pair) as sender:
+    with tempfile.TemporaryDirectory() as directory, Pair(Path(directory)) as pair, Sender(pair) as sender:
         for start in range(0, len(messages), size):
             few = messages[start : start + size]
             sender.send(few)
@@ -68,7 +68,7 @@ def one_round(seed: int, count: int) -> None:
     """Raises ``Broken`` with the seed and the smallest messages that show it."""
     began = time.monotonic()
     sent: list[Sequence[Message]] = []
-    with tempfile.TemporaryDirectory() as folder, Pair(Path(folder)) as pair, Sender(pair) as sender:
+    with tempfile.TemporaryDirectory() as directory, Pair(Path(directory)) as pair, Sender(pair) as sender:
         try:
             for messages in batches(seed, count, pair):
                 sent.append(messages)

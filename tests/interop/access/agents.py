@@ -21,16 +21,16 @@ ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ mast
 
 
 @contextmanager
-def guarded_consul(folder: Path) -> Iterator[tuple[str, Ports]]:
-    """``consul agent -dev``: its host and ports. It needs no folder."""
+def guarded_consul(directory: Path) -> Iterator[tuple[str, Ports]]:
+    """``consul agent -dev``: its host and ports. It needs no directory."""
     with running_consul("-dev", ACL, f"-encrypt={GOSSIP_KEY}", node=NODE, host=HOST, token=ROOT) as agent:
         yield HOST, agent.ports
 
 
 @contextmanager
-def guarded_rostra(folder: Path) -> Iterator[tuple[str, Ports]]:
+def guarded_rostra(directory: Path) -> Iterator[tuple[str, Ports]]:
     """``rostra agent -dev``: its host and ports."""
-    deployment = dev_agent(folder, ACL, f'-hcl=acl {{ tokens {{ dns = "{ROOT}" }} }}', f"-encrypt={GOSSIP_KEY}", node=NODE, token=ROOT)
+    deployment = dev_agent(directory, ACL, f'-hcl=acl {{ tokens {{ dns = "{ROOT}" }} }}', f"-encrypt={GOSSIP_KEY}", node=NODE, token=ROOT)
     try:
         deployment.start()
         yield deployment.http_address.partition(":")[0], deployment.ports

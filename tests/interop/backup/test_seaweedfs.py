@@ -33,15 +33,15 @@ pytestmark = [pytest.mark.process, pytest.mark.skipif(not WEED.exists(), reason=
 
 @pytest.fixture(scope="module")
 def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    folder = tmp_path_factory.mktemp("weed")
+    directory = tmp_path_factory.mktemp("weed")
     users = [{"name": name, "credentials": [{"accessKey": name, "secretKey": "secret"}], "actions": may} for name, may in KEYS.items()]
-    (folder / "s3.json").write_text(json.dumps({"identities": users}))
+    (directory / "s3.json").write_text(json.dumps({"identities": users}))
     ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
     flags = [f"-{name}={port}" for name, port in ports.items()]
     flags += ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.ip.bind=127.0.0.1", "-s3.port.iceberg=0", "-master.telemetry=false"]
     flags += ["-dir=.", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock", "-volume.minFreeSpace=0", "-volume.max=50"]
-    with (folder / "log").open("w") as log:
-        weed = subprocess.Popen([WEED, "server", "-s3", "-s3.config=s3.json", *flags], cwd=folder, stdout=log, stderr=log)
+    with (directory / "log").open("w") as log:
+        weed = subprocess.Popen([WEED, "server", "-s3", "-s3.config=s3.json", *flags], cwd=directory, stdout=log, stderr=log)
     try:
         url = f"http://127.0.0.1:{ports['s3.port']}"
         eventually(lambda: httpx.get(url).status_code == 403, SOON_S)
@@ -64,8 +64,8 @@ def variables(endpoint: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     return found
 
 
-def use_keys(folder: Path, user: str) -> None:
-    (folder / "credentials").write_text(f"[default]\naws_access_key_id = {user}\naws_secret_access_key = secret\n")
+def use_keys(directory: Path, user: str) -> None:
+    (directory / "credentials").write_text(f"[default]\naws_access_key_id = {user}\naws_secret_access_key = secret\n")
 
 
 def with_bucket(name: str):

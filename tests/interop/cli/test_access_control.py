@@ -232,7 +232,7 @@ def jwt(key: ec.EllipticCurvePrivateKey, claims: dict[str, object]) -> str:
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def directory(tmp_path: Path) -> Path:
     """The files that the commands name."""
     key = ec.generate_private_key(ec.SECP256R1())
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
@@ -256,17 +256,17 @@ def agents(consul_path: str) -> Iterator[list[str]]:
 class Side:
     """One program, with its agent."""
 
-    def __init__(self, run: Run, address: str, folder: Path) -> None:
-        self._run, self._address, self._folder = run, address, folder
+    def __init__(self, run: Run, address: str, directory: Path) -> None:
+        self._run, self._address, self._directory = run, address, directory
         self._names: dict[str, str] = {}
         self._id = ""
-        self._jwt = (folder / "job.jwt").read_text()
+        self._jwt = (directory / "job.jwt").read_text()
         bootstrapped = run(address, "acl", "bootstrap", "-format", "json")
         self._secret = json.loads(bootstrapped.stdout)["SecretID"]
 
     def step(self, line: str) -> tuple[list[str], str, int]:
         """Standard output, standard error and the exit code, with a number for each ID."""
-        words = shlex.split(line.format(folder=self._folder, a="5acc5ea5-0000-4000-8000-00000000000", id=self._id, jwt=self._jwt))
+        words = shlex.split(line.format(folder=self._directory, a="5acc5ea5-0000-4000-8000-00000000000", id=self._id, jwt=self._jwt))
         flags_at = max(count for count in range(1, 4) if " ".join(words[:count]) in COMMANDS)
         words[flags_at:flags_at] = ["-token", self._secret]  # a later one counts
         done = self._run(self._address, *words)
@@ -292,8 +292,8 @@ def comparable(text: str) -> list[str]:
     return sorted(json.dumps(item, sort_keys=True) for item in (value if isinstance(value, list) else [value]))
 
 
-def test_every_step_prints_the_same(agents: list[str], consul: Run, rostra: Run, folder: Path) -> None:
-    sides = [Side(run, address, folder) for run, address in zip((consul, rostra), agents, strict=True)]
+def test_every_step_prints_the_same(agents: list[str], consul: Run, rostra: Run, directory: Path) -> None:
+    sides = [Side(run, address, directory) for run, address in zip((consul, rostra), agents, strict=True)]
     lines = STEPS.replace("\\\n", "").strip().splitlines()
     different = [(line, *results) for line in lines if (results := [side.step(line) for side in sides]) and results[0] != results[1]]
     for line, theirs, ours in different:

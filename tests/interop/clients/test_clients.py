@@ -46,32 +46,32 @@ def agents(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactor
 
 
 def with_python(program: str, library: str = "") -> Callable[[Path], list[str]]:
-    """The program with the library from a folder of its own, or with the one that is installed."""
-    folder = LIBRARIES / library
+    """The program with the library from a directory of its own, or with the one that is installed."""
+    directory = LIBRARIES / library
 
     def command(_: Path) -> list[str]:
-        if not (folder.is_dir() if library else importlib.util.find_spec("consul")):
+        if not (directory.is_dir() if library else importlib.util.find_spec("consul")):
             pytest.skip(f"needs {library or 'py-consul'}: {PROGRAMS.parent}/install python")
-        return ["env", f"PYTHONPATH={folder if library else ''}", sys.executable, str(PROGRAMS / program)]
+        return ["env", f"PYTHONPATH={directory if library else ''}", sys.executable, str(PROGRAMS / program)]
 
     return command
 
 
 def with_node(package: str) -> Callable[[Path], list[str]]:
     def command(_: Path) -> list[str]:
-        folder = LIBRARIES / "node_modules"
-        if shutil.which("node") is None or not (folder / package).is_dir():
+        directory = LIBRARIES / "node_modules"
+        if shutil.which("node") is None or not (directory / package).is_dir():
             pytest.skip(f"needs Node.js and its package {package}: {PROGRAMS.parent}/install node")
-        return ["env", f"NODE_PATH={folder}", f"PACKAGE={package}", "node", str(PROGRAMS / "consul_node.js")]
+        return ["env", f"NODE_PATH={directory}", f"PACKAGE={package}", "node", str(PROGRAMS / "consul_node.js")]
 
     return command
 
 
-def with_go(folder: Path) -> list[str]:
+def with_go(directory: Path) -> list[str]:
     library = LIBRARIES / "gocode"
     if shutil.which("go") is None or not library.is_dir():
         pytest.skip(f"needs Go and Consul's client library: {PROGRAMS.parent}/install go")
-    built = folder / "consul_go"
+    built = directory / "consul_go"
     environ = {**os.environ, "GO111MODULE": "off", "GOPATH": str(library)}
     subprocess.run(["go", "build", "-o", str(built), str(PROGRAMS / "consul_go.go")], env=environ, check=True, timeout=280)
     return [str(built)]

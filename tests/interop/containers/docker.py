@@ -52,13 +52,13 @@ class DockerMachine(Machine):
         """Returns when the API answers. Skips the test if Docker cannot run a container at its first start."""
         is_first = self._engine is None
         if is_first:
-            (self.folder / "daemon.json").write_text(json.dumps(self._settings()))
-            (self.folder / "containerd.toml").write_text(CONTAINERD)
+            (self.directory / "daemon.json").write_text(json.dumps(self._settings()))
+            (self.directory / "containerd.toml").write_text(CONTAINERD)
             self.spawn("containerd", "--config=containerd.toml")
         entered = self.spawn("dockerd", "--config-file=daemon.json")
         eventually(lambda: entered.poll() is not None or self.engine("version"), LIMIT_S, "Docker answers")
         if entered.poll() is not None:
-            last_line = (self.folder / "dockerd.log").read_text().strip().rpartition("\n")[2]
+            last_line = (self.directory / "dockerd.log").read_text().strip().rpartition("\n")[2]
             assert is_first, last_line
             pytest.skip(f"Docker does not start here: {last_line}")
         [self._engine] = psutil.Process(entered.pid).children()
@@ -82,7 +82,7 @@ class DockerMachine(Machine):
             "hosts": [self.environment["DOCKER_HOST"]],
             "group": str(SOCKET_GROUP),
             "containerd": "/run/containerd/containerd.sock",
-            "deprecated-key-path": str(self.folder / "key.json"),  # by default in /etc
+            "deprecated-key-path": str(self.directory / "key.json"),  # by default in /etc
             "exec-opts": ["native.cgroupdriver=cgroupfs"],
             "default-runtime": "enclosed",
             "runtimes": {"enclosed": {"path": str(HERE / "runc-for-docker")}},

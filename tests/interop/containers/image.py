@@ -1,7 +1,7 @@
 """Builds ``deploy/docker/Dockerfile`` where there is no registry: ``python -m tests.interop.containers.image`` prints the archive's path.
 
 Debian's ``debootstrap`` and the Python of conda-forge stand in for the image in ``FROM``. Downloads and results are kept in
-``~/.cache/rostra-image``, or in ``ROSTRA_IMAGES``; the folder can be deleted.
+``~/.cache/rostra-image``, or in ``ROSTRA_IMAGES``; the directory can be deleted.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ def base() -> Path:
 
 
 def wheels() -> Path:
-    """Returns a folder with all that the Dockerfile installs."""
+    """Returns a directory with all that the Dockerfile installs."""
     return cached(f"wheels-{_digest(LOCK, ROOT / 'pyproject.toml')}", _download_wheels)
 
 
 def cached(name: str, make: Callable[[Path], None]) -> Path:
-    """``make`` writes a file or folder, which gets its name when it is complete."""
+    """``make`` writes a file or directory, which gets its name when it is complete."""
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -145,7 +145,7 @@ def _python_version() -> str:
 def sources() -> list[Path]:
     """Returns the files that the build can see."""
     allowed = [ROOT / name for name in re.findall(r"^!(.+)", (DOCKER / "Dockerfile.dockerignore").read_text(), re.MULTILINE)]
-    paths = [DOCKER / "Dockerfile", *allowed, *(path for folder in allowed for path in folder.rglob("*"))]
+    paths = [DOCKER / "Dockerfile", *allowed, *(path for directory in allowed for path in directory.rglob("*"))]
     return sorted(path for path in paths if path.is_file() and "__pycache__" not in path.parts)
 
 

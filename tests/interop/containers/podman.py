@@ -27,7 +27,7 @@ import pytest
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..stack.isolation import FIRST_PROCESS, NAMESPACES, Arguments, in_namespaces, own_folder, require_namespaces
+from ..stack.isolation import FIRST_PROCESS, NAMESPACES, Arguments, in_namespaces, own_directory, require_namespaces
 
 Kind = TypeVar("Kind", bound="Machine")
 
@@ -63,11 +63,11 @@ def machines(count: int = 1) -> contextlib.AbstractContextManager[list[Machine]]
 
 @contextlib.contextmanager
 def machines_of(kind: type[Kind], count: int = 1) -> Iterator[list[Kind]]:
-    """Starts machines whose engines answer. Use it once in a test, and call ``own_folder`` before it."""
-    folder = own_folder()
+    """Starts machines whose engines answer. Use it once in a test, and call ``own_directory`` before it."""
+    directory = own_directory()
     _ip(f"link add {BRIDGE} type bridge", f"address add {NETWORK}.1/24 dev {BRIDGE}", f"link set {BRIDGE} up")
     with contextlib.ExitStack() as stack:
-        started = [kind(number, folder) for number in range(1, count + 1)]
+        started = [kind(number, directory) for number in range(1, count + 1)]
         for machine in started:
             stack.callback(machine.kill)
             machine.start()
@@ -82,12 +82,12 @@ class Machine:
     def __init__(self, number: int, parent: Path) -> None:
         self.name = f"machine-{number}"
         self.address = f"{NETWORK}.{10 + number}"
-        self.folder = parent / self.name
-        self.socket = self.folder / f"{self.program}.sock"
+        self.directory = parent / self.name
+        self.socket = self.directory / f"{self.program}.sock"
         self.environment = {
             "PATH": os.environ["PATH"],
-            "HOME": str(self.folder),
-            "CONTAINERS_CONF": str(self.folder / "containers.conf"),
+            "HOME": str(self.directory),
+            "CONTAINERS_CONF": str(self.directory / "containers.conf"),
             "BUILDAH_ISOLATION": "chroot",
             "DOCKER_HOST": f"unix://{self.socket}",
         }
@@ -96,7 +96,7 @@ class Machine:
         self._engine: psutil.Process | None = None
 
     def start(self) -> None:
-        self.folder.mkdir()
+        self.directory.mkdir()
         Path(self.environment["CONTAINERS_CONF"]).write_text(_configuration())
         words = [
             *NAMESPACES,
@@ -133,7 +133,7 @@ class Machine:
         entered = self.spawn("podman", "system", "service", "--time=0", self.environment["DOCKER_HOST"])
         eventually(lambda: self.socket.exists() or entered.poll() is not None, LIMIT_S, "Podman listens")
         if entered.poll() is not None:
-            pytest.skip(f"Podman does not start here: {(self.folder / 'podman.log').read_text().strip()}")
+            pytest.skip(f"Podman does not start here: {(self.directory / 'podman.log').read_text().strip()}")
         [self._engine] = psutil.Process(entered.pid).children()
 
     def stop_engine(self) -> None:
@@ -143,10 +143,10 @@ class Machine:
         self._engine.wait(stretched(LIMIT_S))
 
     def inside(self, *words: str | Path) -> list[str]:
-        """Returns the command line that runs ``words`` on this machine, in its folder."""
+        """Returns the command line that runs ``words`` on this machine, in its directory."""
         assert self._first is not None, f"{self.name} is off"
         namespaces = ("--net", "--mount", "--pid", "--uts", "--ipc")
-        return ["nsenter", f"--target={self._first.pid}", *namespaces, "env", f"--chdir={self.folder}", *map(str, words)]
+        return ["nsenter", f"--target={self._first.pid}", *namespaces, "env", f"--chdir={self.directory}", *map(str, words)]
 
     def run(self, *words: str | Path, stdin: bytes = b"", variables: Mapping[str, str] | None = None, limit_s: float = LIMIT_S) -> str:
         """Runs a command, which must succeed, and returns its output."""
@@ -158,9 +158,9 @@ class Machine:
         return done.stdout.decode().strip()
 
     def spawn(self, *words: str | Path, variables: Mapping[str, str] | None = None) -> subprocess.Popen[bytes]:
-        """Starts a program that logs to ``folder/PROGRAM.log``. The result is ``nsenter``; its only child is the program."""
+        """Starts a program that logs to ``directory/PROGRAM.log``. The result is ``nsenter``; its only child is the program."""
         environment = {**self.environment, **(variables or {})}
-        with (self.folder / f"{Path(words[0]).name}.log").open("ab") as log:
+        with (self.directory / f"{Path(words[0]).name}.log").open("ab") as log:
             self._processes.append(subprocess.Popen(self.inside(*words), env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
         return self._processes[-1]
 

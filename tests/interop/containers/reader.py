@@ -29,12 +29,12 @@ class ReadersMachine(DockerMachine):
         super().start_engine()
 
     def _install(self):
-        self.clone = self.folder / "rostra"
+        self.clone = self.directory / "rostra"
         for file in (*image.sources(), *image.DOCKER.iterdir(), *(ROOT / "examples/containers").iterdir()):
             if file.is_file():
                 (copy := self.clone / file.relative_to(ROOT)).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(file, copy)
-        (plugins := self.folder / ".docker/cli-plugins").mkdir(parents=True)
+        (plugins := self.directory / ".docker/cli-plugins").mkdir(parents=True)
         (plugins / "docker-compose").symlink_to(COMPOSE)
         self.environment["PATH"] += f":{ROSTRA.parent}"
         self.run("sh", "-ec", "cp -a /etc /run/etc; mount -n --bind /run/etc /etc")  # the guide installs secrets there

@@ -88,7 +88,7 @@ def test_the_volumes_of_an_open_cluster_are_left_alone_and_its_backup_moves() ->
     if shown.returncode != 0:
         pytest.skip("needs git's history")
     with machine_with(image.archive()) as machine:
-        old = machine.folder / "old.yaml"
+        old = machine.directory / "old.yaml"
         old.write_text(re.sub(r"image: \S+", f"image: {image.NAME}", shown.stdout))
         machine.compose(old, "up", "--detach")
         eventually(lambda: curl(machine, "/v1/kv/a", "-XPUT", "-dkept") == "true", LIMIT_S, "the open cluster takes a write")
@@ -110,13 +110,15 @@ def test_the_volumes_of_an_open_cluster_are_left_alone_and_its_backup_moves() ->
 
 
 @with_image
-def test_the_image_writes_secrets_into_a_mounted_folder_and_has_the_extras() -> None:
+def test_the_image_writes_secrets_into_a_mounted_directory_and_has_the_extras() -> None:
     with machine_with(image.archive()) as machine:
-        folder = machine.folder / "mounted"
-        folder.mkdir()
-        os.chown(folder, 1234, 1234)
-        machine.podman("run", "--rm", "--user=1234:1234", f"--volume={folder}:/mnt", image.NAME, "init", "-servers=a,b,c", "/mnt/secrets")
-        assert (folder / "secrets" / "cluster.json").stat().st_uid == 1234
+        directory = machine.directory / "mounted"
+        directory.mkdir()
+        os.chown(directory, 1234, 1234)
+        machine.podman(
+            "run", "--rm", "--user=1234:1234", f"--volume={directory}:/mnt", image.NAME, "init", "-servers=a,b,c", "/mnt/secrets"
+        )
+        assert (directory / "secrets" / "cluster.json").stat().st_uid == 1234
 
         store = f"http://{machine.address}:5000"
         machine.spawn(sys.executable, "-m", "moto.server", "--host", machine.address, "--port", "5000")
@@ -146,7 +148,7 @@ def test_the_image_writes_secrets_into_a_mounted_folder_and_has_the_extras() -> 
 def test_compose_builds_the_image_once() -> None:
     """The base image gets the wheels, because the build has no network."""
     with machine_with(image.base()) as machine:
-        context = machine.folder / "source"
+        context = machine.directory / "source"
         for source in [*image.sources(), image.DOCKER / "compose.yaml"]:
             (context / source.relative_to(ROOT)).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(source, context / source.relative_to(ROOT))

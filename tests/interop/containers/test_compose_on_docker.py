@@ -107,8 +107,8 @@ def test_the_agent_of_the_guide_registers_what_another_machine_reaches_and_retur
         two.engine("load", "--input", image.archive())
         wait_for("the server answers", lambda: in_dns(one, "consul") == [8300])
         one.run("sh", "-ec", f"PATH={ROSTRA.parent}:$PATH; . data/admin.env\n{once}")
-        (two.folder / "machine.env").write_text(f"{(one.folder / 'machine.env').read_text()}ENGINE_SOCKET={two.socket}\n")
-        (two.folder / "deploy").symlink_to(ROOT / "deploy")
+        (two.directory / "machine.env").write_text(f"{(one.directory / 'machine.env').read_text()}ENGINE_SOCKET={two.socket}\n")
+        (two.directory / "deploy").symlink_to(ROOT / "deploy")
         for shown, ours in {"10.0.0": NETWORK, "/var/run/docker.sock": two.socket, "docker compose": COMPOSE, "--build": ""}.items():
             on_each = on_each.replace(shown, str(ours))
         two.run("sh", "-ec", on_each)
@@ -119,7 +119,7 @@ def test_the_agent_of_the_guide_registers_what_another_machine_reaches_and_retur
         assert one.run("busybox", "wget", "-qO-", f"{address}:8081/etc/hostname") == container[:12]
         wait_for("the agent is healthy", lambda: health(two) == ["healthy"])
 
-        token = (one.folder / "data/admin.env").read_text().partition("TOKEN=")[2].split()[0]
+        token = (one.directory / "data/admin.env").read_text().partition("TOKEN=")[2].split()[0]
         session = json.loads(curl(two, "/v1/session/create", "-XPUT", token=token))["ID"]
         assert curl(two, f"/v1/kv/lock?acquire={session}", "-XPUT", token=token) == "true"
         before = curl(one, "/v1/catalog/service/web", "--fail", token=token)

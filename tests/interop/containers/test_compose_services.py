@@ -33,7 +33,7 @@ def import_balancer_images(machine: Machine) -> None:
     peers = Path(shutil.which("nginx") or "").parents[1]
     programs = [peers / "sbin/haproxy", peers / "sbin/nginx", peers / "lib/nginx/modules/ngx_stream_module.so"]
     linked = subprocess.check_output(["ldd", *programs], env={"LD_LIBRARY_PATH": str(next(peers.glob("lib/*-linux-gnu")))}, text=True)
-    root = machine.folder / "balancers"
+    root = machine.directory / "balancers"
     for file in re.findall(r"/[^\s:]+", linked):
         target = root / file.removeprefix(str(peers)).lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)

@@ -33,7 +33,7 @@ def test_the_guide_leads_from_one_machine_to_a_secure_cluster():
         a_frozen_service_is_unhealthy(first)
         first.engine("save", "--output=image.tar", image.NAME)
         for machine in others:
-            machine.engine("load", "--input", first.folder / "image.tar")
+            machine.engine("load", "--input", first.directory / "image.tar")
         two_servers_and_a_client_join(machines)
         the_cluster_becomes_secure(machines)
         the_address_comes_after_docker(machines)
@@ -71,7 +71,7 @@ def each_container_takes_commands(machine):
 def a_frozen_service_is_unhealthy(machine):
     targets = [{"targets": [f"{address}:9107"], "labels": {"service": role}} for role, address in addresses(machine).items()]
     job = {"job_name": "rostra", "scrape_interval": "5s", "static_configs": targets}
-    (machine.folder / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
+    (machine.directory / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
     machine.spawn("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=metrics", "--web.listen-address=127.0.0.1:9090")
 
     def shows(frozen):

@@ -49,9 +49,9 @@ def check_server(machine: Machine) -> None:
 
 
 def check_default_command_on_port_53(machine: Machine) -> None:
-    (machine.folder / "acl.json").write_text(ACL)
-    (machine.folder / "acl.json").chmod(0o644)
-    options = ("--network=host", "--read-only", f"--volume={machine.folder}/acl.json:/consul/config/acl.json:ro")
+    (machine.directory / "acl.json").write_text(ACL)
+    (machine.directory / "acl.json").chmod(0o644)
+    options = ("--network=host", "--read-only", f"--volume={machine.directory}/acl.json:/consul/config/acl.json:ro")
     variables = ("--env=CONSUL_ALLOW_PRIVILEGED_PORTS=", '--env=CONSUL_LOCAL_CONFIG={"ports": {"dns": 53}}')
     machine.engine("run", "-d", "--name=dev", *options, *variables, image.NAME)
     wait_until_writes_need_a_token(machine, "dev")
@@ -100,7 +100,7 @@ def check_health_below_a_shell(machine: Machine) -> None:
 
 
 def check_unusable_mounts(machine: Machine) -> None:
-    directory = machine.folder / "mounted"
+    directory = machine.directory / "mounted"
     directory.mkdir(mode=0o700)
     assert "chown -R 10001:10001" in refusal(machine, f"--volume={directory}:/consul/config", image.NAME)
     directory.chmod(0o755)

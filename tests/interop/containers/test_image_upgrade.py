@@ -52,7 +52,7 @@ def runs_this_version(machine):
 @with_both_images
 def test_changing_the_image_keeps_the_cluster_and_its_data(name):
     with machine_with(release() / "image.tar") as machine:
-        file = shutil.copytree(release() / "deploy/docker", machine.folder / "deploy/docker") / name
+        file = shutil.copytree(release() / "deploy/docker", machine.directory / "deploy/docker") / name
         token = up(machine, file)
         assert runs_this_version(machine) == {False}
         assert curl(machine, "/v1/kv/a", "-XPUT", "-dkept", token=token) == "true"

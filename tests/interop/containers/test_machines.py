@@ -13,7 +13,7 @@ SETTINGS = "/proc/sys/kernel/panic /proc/sys/vm/overcommit_memory /sys/fs/cgroup
 def test_a_container_answers_another_machine_and_settings_are_read_only() -> None:
     with machines(2) as (one, two):
         assert one.run("sh", "-c", f"for path in {SETTINGS}; do [ ! -w $path ] || echo $path; done") == ""
-        file = one.folder / "compose.yaml"
+        file = one.directory / "compose.yaml"
         file.write_text(f"services: {{web: {{image: '{one.busybox()}', command: httpd -f -h /etc, ports: ['8080:80']}}}}")
         one.compose(file, "up", "--detach")
         assert eventually(lambda: two.run("busybox", "wget", "-qO-", f"{one.address}:8080/hostname"), LIMIT_S, "the container answers")

@@ -13,7 +13,7 @@ from tests.support.waiting import eventually
 
 from ...process.harness.program import this_rostra
 from ..stack import label_cases as forms
-from ..stack.isolation import BINARIES, own_folder
+from ..stack.isolation import BINARIES, own_directory
 from ..stack.label_cases import OVERLAY, Box, written
 from ..stack.label_engine import Listeners, StandIn
 from ..stack.label_judge import Judge
@@ -79,7 +79,7 @@ class RealEngine:
 def test_podman_gives_the_results_of_the_stand_in(require) -> None:
     require(str(BINARIES / "traefik"))
     first, second = Judge("stand-in"), Judge("real")
-    with first.running(StandIn(own_folder()), this_rostra()):
+    with first.running(StandIn(own_directory()), this_rostra()):
         expected = [first.judge(case) for case in CASES]
     with machines(1) as (one,):
         engine = RealEngine(one)

@@ -35,7 +35,7 @@ def test_dns_follows_the_containers_with_access_control_and_through_restarts() -
         def start_agent() -> psutil.Process:
             tokens = {"initial_management": MANAGEMENT, "agent": MANAGEMENT, "dns": MANAGEMENT}
             settings = {"acl": {"enabled": True, "default_policy": "deny", "tokens": tokens}, "containers": {"token": CONTAINERS}}
-            (one.folder / "agent.json").write_text(json.dumps(settings))
+            (one.directory / "agent.json").write_text(json.dumps(settings))
             words = shlex.split(from_guide("sh")[0].splitlines()[0], comments=True)[1:]
             entered = one.spawn(ROSTRA, *words, "-config-file=agent.json", f"-client={one.address}")
             eventually(lambda: in_dns(one, "consul") == [8300], LIMIT_S, "the agent answers")
@@ -103,8 +103,8 @@ def test_one_traefik_routes_to_the_replicas_on_two_machines(require) -> None:
         for machine, line in zip(both, agents.splitlines(), strict=True):
             machine.spawn(ROSTRA, *shlex.split(line, comments=True)[1:], f"-client=127.0.0.1 {machine.address}")
             machine.podman("commit", machine.podman("create", machine.busybox(), "httpd", "-f", "-h", "/etc"), "localhost/shop")
-            (machine.folder / "compose.yaml").write_text(from_guide("yaml")[0])
-            machine.compose(machine.folder / "compose.yaml", "up", "-d")
+            (machine.directory / "compose.yaml").write_text(from_guide("yaml")[0])
+            machine.compose(machine.directory / "compose.yaml", "up", "-d")
         one.spawn(BINARIES / "traefik", *shlex.split(traefik)[1:], "--api.insecure=true")
         here, there = (machine.podman("ps", "--quiet").split() for machine in both)
         assert len(here) == len(there) == 2

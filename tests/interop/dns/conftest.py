@@ -67,12 +67,12 @@ def running(program: str, file: Path, dns_config: Mapping[str, Any]) -> Iterator
 @pytest.fixture(scope="module")
 def agents(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
     require("consul")
-    folder = tmp_path_factory.mktemp("agents")
+    directory = tmp_path_factory.mktemp("agents")
     rostra = str(Path(sys.executable).with_name("rostra"))
     with ExitStack() as stack:
-        consul = stack.enter_context(running("consul", folder / "consul.json", {}))
-        quirky = stack.enter_context(running(rostra, folder / "quirky.json", ALL_QUIRKS))
-        plain = stack.enter_context(running(rostra, folder / "plain.json", {}))
+        consul = stack.enter_context(running("consul", directory / "consul.json", {}))
+        quirky = stack.enter_context(running(rostra, directory / "quirky.json", ALL_QUIRKS))
+        plain = stack.enter_context(running(rostra, directory / "plain.json", {}))
         for agent in (consul, quirky, plain):
             for registration in CATALOG:
                 agent.register(registration)

@@ -52,9 +52,9 @@ POST default {}
 
 
 @contextmanager
-def consul(folder: Path) -> Iterator[Server]:
-    """A server on ``folder``, with the management token ``MASTER``."""
-    flags = ("-server", "-bootstrap", f"-data-dir={folder}", f"-hcl={SETTINGS}")
+def consul(directory: Path) -> Iterator[Server]:
+    """A server on ``directory``, with the management token ``MASTER``."""
+    flags = ("-server", "-bootstrap", f"-data-dir={directory}", f"-hcl={SETTINGS}")
     with running_consul(*flags, host=HOST, token=MASTER, ready=knows_token) as agent:
         yield Server(HOST, agent.ports.http)
 
@@ -80,19 +80,19 @@ def acl() -> Acl:
 
 
 async def test_every_answer_and_the_file_are_those_of_consul(tmp_path: Path) -> None:
-    folders = [tmp_path / name for name in ("consul", "rostra", "gateway")]
-    for folder in folders:
-        folder.mkdir()
-    with consul(folders[0]) as server:
+    directories = [tmp_path / name for name in ("consul", "rostra", "gateway")]
+    for directory in directories:
+        directory.mkdir()
+    with consul(directories[0]) as server:
         theirs = await asyncio.to_thread(tell, server)
-    async with guarded_gateway(folders[2]) as world:
+    async with guarded_gateway(directories[2]) as world:
         world.may_write_agent = True
-        world.agent.tokens = AgentTokens(acl(), folders[1])
+        world.agent.tokens = AgentTokens(acl(), directories[1])
         host, _, port = world.role.addresses[0].rpartition(":")
         ours = await asyncio.to_thread(tell, Server(host, int(port)))
     different = [f"{line}\n  rostra {answer}\n  consul {theirs[line]}" for line, answer in ours.items() if answer != theirs[line]]
     assert not different, "\n".join(different)
-    assert json.loads((folders[1] / FILE).read_text()) == json.loads((folders[0] / FILE).read_text())
+    assert json.loads((directories[1] / FILE).read_text()) == json.loads((directories[0] / FILE).read_text())
 
 
 async def test_each_reads_the_file_of_the_other(tmp_path: Path) -> None:

@@ -115,7 +115,7 @@ class ConsulAgent(Agent):
 class Cluster:
     """Everything one test started; all of it is stopped when the test ends."""
 
-    folder: Path
+    directory: Path
     keys: tuple[bytes, ...] = ()
     agents: list[Agent] = field(default_factory=list)
     tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
@@ -125,12 +125,12 @@ class Cluster:
         command = ["serf", "agent", f"-node={name}", f"-bind={address}:7946", f"-rpc-addr={address}:7373"]
         command += [f"-tag={tag}" for tag in tags]
         if self.keys:
-            ring = self.folder / f"{name}.ring"
+            ring = self.directory / f"{name}.ring"
             ring.write_text(json.dumps([encode_key(key) for key in self.keys]))
             ring.chmod(0o600)
             command.append(f"-keyring-file={ring}")
-        events = self.folder / f"{name}.events"
-        handler = self.folder / f"{name}.sh"
+        events = self.directory / f"{name}.events"
+        handler = self.directory / f"{name}.sh"
         handler.write_text(
             f'#!/bin/sh\necho "$SERF_EVENT $SERF_USER_EVENT$SERF_QUERY_NAME $(cat)" >> {events}\nprintf "%s says hello" {name}\n'
         )
@@ -146,7 +146,7 @@ class Cluster:
 
     async def consul(self, name: str, *, server: bool = True, join: str = "") -> ConsulAgent:
         address = loopback()
-        command = agent_command(f"-data-dir={self.folder / name}", node=name, host=address)
+        command = agent_command(f"-data-dir={self.directory / name}", node=name, host=address)
         command += ["-server", "-bootstrap-expect=1"] if server else []
         if self.keys:
             command.append(f"-encrypt={encode_key(self.keys[0])}")
@@ -195,8 +195,8 @@ class Cluster:
 
 @contextlib.asynccontextmanager
 async def running_cluster(keys: tuple[bytes, ...] = ()) -> AsyncIterator[Cluster]:
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        cluster = Cluster(Path(folder), keys)
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
+        cluster = Cluster(Path(directory), keys)
         try:
             yield cluster
         finally:

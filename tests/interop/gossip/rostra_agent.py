@@ -20,7 +20,7 @@ OLD, NEW = encode_key(bytes(range(16))), encode_key(bytes(range(32)))
 class RostraAgent(Agent):
     """One of ours, as a process."""
 
-    folder: Path = field(default_factory=Path)
+    directory: Path = field(default_factory=Path)
     runs: list[Running] = field(default_factory=list)
 
     @property
@@ -32,14 +32,14 @@ class RostraAgent(Agent):
         return "\n".join(run.output for run in self.runs)
 
     async def start(self) -> None:
-        self.runs.append(Running(prepared_rostra(), self.folder, self.command))
+        self.runs.append(Running(prepared_rostra(), self.directory, self.command))
 
     async def kill(self) -> None:
         self.runs[-1].kill()
 
     async def run(self, *arguments: str) -> str:
         """Output of a client command, whatever comes of it."""
-        done = await asyncio.to_thread(prepared_rostra().run, self.folder, *arguments, f"-http-addr={self.address}:8500")
+        done = await asyncio.to_thread(prepared_rostra().run, self.directory, *arguments, f"-http-addr={self.address}:8500")
         return done.stdout + done.stderr
 
     async def statuses(self) -> dict[str, str]:
@@ -47,9 +47,9 @@ class RostraAgent(Agent):
 
 
 async def start(cluster: Cluster, name: str, *flags: str) -> RostraAgent:
-    address, data = loopback(), cluster.folder / f"{name}-data"
+    address, data = loopback(), cluster.directory / f"{name}-data"
     command = ["agent", f"-node={name}", f"-bind={address}", f"-client={address}", f"-data-dir={data}", f"-encrypt={OLD}", *flags]
-    agent = RostraAgent(name, address, command, folder=cluster.folder / name)
+    agent = RostraAgent(name, address, command, directory=cluster.directory / name)
     cluster.agents.append(agent)
     await agent.start()
     await until(lambda: agent.sees(name, "alive"), 30, f"{name} is up")

@@ -42,7 +42,7 @@ async def test_keys_are_rotated_through_rostra_keyring_across_a_mixed_pool(clust
     assert f"dc1 (LAN):\n  {NEW} [4/4]" in await server.run("keyring", "-list")
     # The real Consul's own WAN pool is another one: its keyring is still the old. In the LAN pool it has followed.
     assert re.search(rf"dc1 \(LAN\):\s+{re.escape(NEW)} \[4/4\]", await consul.run("keyring", "-list"))
-    assert json.loads((cluster.folder / "client-data/gossip/lan.keyring").read_text()) == [NEW]
+    assert json.loads((cluster.directory / "client-data/gossip/lan.keyring").read_text()) == [NEW]
     for agent in (consul, serf, server, client):
         statuses = await agent.statuses()
         assert [statuses[name] for name in everyone] == ["alive"] * 4, agent.name

@@ -42,13 +42,13 @@ ACCUSATION = re.compile(r"EventMemberFailed: (\S+)|member failed: pool=lan membe
 class Member:
     """An agent on a host of its own. Those with an even number tell others an IPv6 address."""
 
-    def __init__(self, kind: str, number: int, host: Host, ipv6: str, folder: Path) -> None:
+    def __init__(self, kind: str, number: int, host: Host, ipv6: str, directory: Path) -> None:
         self.name = host.name
         self.kind = kind
         self.port = 7946 if kind == "serf" else 8301
         self.address = f"[{ipv6}]" if number % 2 == 0 else host.address
         self._host = host
-        self._folder = folder
+        self._directory = directory
         self._runs: list[Running] = []
 
     @property
@@ -64,7 +64,7 @@ class Member:
             flags.append(f"-retry-join={join.address}:{join.port}")
         real = Program(["ip", "netns", "exec", self._host.namespace, self.kind])
         program = self._host.program() if self.kind == "rostra" else real
-        self._runs.append(Running(program, self._folder, [*COMMANDS[self.kind], *flags]))
+        self._runs.append(Running(program, self._directory, [*COMMANDS[self.kind], *flags]))
 
     def stop(self) -> None:
         for run in self._runs:
@@ -188,7 +188,7 @@ def test_agents_of_every_kind_agree_while_members_come_fail_and_leave(require: C
     assert crowd.wrongly_accused() == {}
 
 
-def _settle(lan: Lan, place: int, name: str, folder: Path) -> Member:
+def _settle(lan: Lan, place: int, name: str, directory: Path) -> Member:
     """Gives the host what a machine has that real agents look for: one private address, a default route, and IPv6."""
     host, ipv6 = lan.hosts[name], f"fd00::{place}"
     for change in (
@@ -197,4 +197,4 @@ def _settle(lan: Lan, place: int, name: str, folder: Path) -> Member:
         ["route", "add", "default", "dev", "eth0"],
     ):
         subprocess.run(["ip", "-n", host.namespace, *change], check=True, timeout=60)
-    return Member(name[:-1], int(name[-1]), host, ipv6, folder / name)
+    return Member(name[:-1], int(name[-1]), host, ipv6, directory / name)

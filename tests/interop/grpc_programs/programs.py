@@ -19,19 +19,19 @@ INSTALL = "tests/interop/clients/install"
 NODE_LIBRARIES = Path(os.environ.get("ROSTRA_CLIENT_LIBRARIES") or Path.home() / ".cache" / "rostra-clients") / "node_modules"
 
 
-def write_contracts(folder: Path) -> list[str]:
-    """Writes them below ``folder/proto``, and returns their paths."""
-    done = this_rostra().run(folder, "proto", str(folder / "proto"))
+def write_contracts(directory: Path) -> list[str]:
+    """Writes them below ``directory/proto``, and returns their paths."""
+    done = this_rostra().run(directory, "proto", str(directory / "proto"))
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()
 
 
-def node_program(folder: Path) -> Program:
+def node_program(directory: Path) -> Program:
     """Skips the test if Node.js or gRPC is missing."""
     if shutil.which("node") is None or not (NODE_LIBRARIES / "@grpc/proto-loader").is_dir():
         pytest.skip(f"needs Node.js with gRPC: {INSTALL} node")
-    write_contracts(folder)
-    return Program(["env", "-C", str(folder), "node", str(EXAMPLES / "node/discover.js")], {"NODE_PATH": str(NODE_LIBRARIES)})
+    write_contracts(directory)
+    return Program(["env", "-C", str(directory), "node", str(EXAMPLES / "node/discover.js")], {"NODE_PATH": str(NODE_LIBRARIES)})
 
 
 def pointed(program: Program, address: str, token: str = "", authority: Path | None = None) -> Program:
@@ -41,9 +41,9 @@ def pointed(program: Program, address: str, token: str = "", authority: Path | N
 
 
 @contextmanager
-def running(program: Program, folder: Path, *arguments: str) -> Iterator[Running]:
+def running(program: Program, directory: Path, *arguments: str) -> Iterator[Running]:
     """With the arguments ``"key", KEY``, it prints ``KEY = VALUE`` or ``KEY does not exist``: at once, and after each change."""
-    process = Running(program, folder, arguments)
+    process = Running(program, directory, arguments)
     try:
         yield process
     finally:

@@ -1,5 +1,5 @@
 """The real API server of Kubernetes, on etcd. ``./install`` puts it into /opt. No controller and no pod runs: the tests write what
-those would. The fixture ``api_server`` shares one server among the tests of this folder, so each module uses namespaces of its own."""
+those would. The fixture ``api_server`` shares one server among the tests of this directory, so each module uses namespaces of its own."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ADMIN, READER = "token-of-admin", "token-of-reader"
 class ApiServer(NamedTuple):
     """``api`` has all rights."""
 
-    folder: Path
+    directory: Path
     port: int
     api: httpx.Client
 
@@ -48,12 +48,12 @@ class ApiServer(NamedTuple):
             "clusters": [{"name": "c", "cluster": place}],
             "users": [{"name": "u", "user": dict(user)}],
         }
-        (self.folder / "kubeconfig").write_text(yaml.safe_dump(document))
-        return str(self.folder / "kubeconfig")
+        (self.directory / "kubeconfig").write_text(yaml.safe_dump(document))
+        return str(self.directory / "kubeconfig")
 
 
 @contextmanager
-def running(folder: Path) -> Iterator[ApiServer]:
+def running(directory: Path) -> Iterator[ApiServer]:
     if not ((PROGRAMS / "kube-apiserver").exists() and shutil.which("etcd")):
         pytest.skip("needs etcd, and kube-apiserver from tests/interop/kubernetes/install")
     now = datetime.now(UTC)
@@ -61,7 +61,7 @@ def running(folder: Path) -> Iterator[ApiServer]:
     own = make_certificate(authority, "server", now, 1, ["kubernetes"], [HOST])  # also for a client with the name "kubernetes"
     files = {"ca.crt": authority.certificate, "own.crt": own.certificate, "own.key": own.key, "token": f"{READER}\n".encode()}
     for name, content in {**files, "tokens.csv": f"{ADMIN},admin,1,system:masters\n{READER},reader,2\n".encode()}.items():
-        (folder / name).write_bytes(content)
+        (directory / name).write_bytes(content)
     port, store, peer = free_port(), f"http://{HOST}:{free_port()}", f"http://{HOST}:{free_port()}"
     etcd = ["etcd", f"--listen-client-urls={store}", f"--advertise-client-urls={store}", f"--listen-peer-urls={peer}",
             f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"]  # fmt: skip
@@ -72,19 +72,19 @@ def running(folder: Path) -> Iterator[ApiServer]:
               "--authorization-mode=RBAC", "--disable-admission-plugins=ServiceAccount", "--endpoint-reconciler-type=none",
               "--service-cluster-ip-range=10.0.0.0/24", "--watch-cache=false"]  # fmt: skip
     with ExitStack() as stack:
-        log = stack.enter_context((folder / "log").open("wb"))
+        log = stack.enter_context((directory / "log").open("wb"))
         for command in (etcd, server):
-            process = subprocess.Popen(command, cwd=folder, env={"PATH": os.environ["PATH"]}, stdout=log, stderr=log)
+            process = subprocess.Popen(command, cwd=directory, env={"PATH": os.environ["PATH"]}, stdout=log, stderr=log)
             stack.enter_context(process)
             stack.callback(process.kill)
-        tls, headers = client_context(ca_file=str(folder / "ca.crt")), {"Authorization": f"Bearer {ADMIN}"}
+        tls, headers = client_context(ca_file=str(directory / "ca.crt")), {"Authorization": f"Bearer {ADMIN}"}
         api = stack.enter_context(httpx.Client(base_url=f"https://{HOST}:{port}", verify=tls, headers=headers, trust_env=False, timeout=60))
 
         def is_ready() -> bool:
-            assert process.poll() is None, (folder / "log").read_text()[-2000:]
+            assert process.poll() is None, (directory / "log").read_text()[-2000:]
             with suppress(httpx.TransportError):
                 return api.get("/readyz").is_success
             return False
 
         eventually(is_ready, 90.0, "the API server is ready")
-        yield ApiServer(folder, port, api)
+        yield ApiServer(directory, port, api)

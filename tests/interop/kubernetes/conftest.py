@@ -1,4 +1,4 @@
-"""One API server for all tests of this folder: its start costs more than they do."""
+"""One API server for all tests of this directory: its start costs more than they do."""
 
 from __future__ import annotations
 

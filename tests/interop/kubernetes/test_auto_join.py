@@ -61,14 +61,14 @@ def test_the_addresses_of_the_hosts_come_with_their_ports_over_several_pages(clu
 
 
 def test_a_pod_uses_its_service_account(cluster: ApiServer, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(kubeconfig, "SERVICE_ACCOUNT", cluster.folder)
+    monkeypatch.setattr(kubeconfig, "SERVICE_ACCOUNT", cluster.directory)
     for name, value in {"HOME": tmp_path, "KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": cluster.port}.items():
         monkeypatch.setenv(name, str(value))
     assert list(k8s.addresses(SERVERS)) == ON_PODS
 
 
 def test_a_kubeconfig_may_have_a_certificate_or_a_plugin(cluster: ApiServer) -> None:
-    certificate, key = (b64encode((cluster.folder / name).read_bytes()).decode() for name in ("own.crt", "own.key"))
+    certificate, key = (b64encode((cluster.directory / name).read_bytes()).decode() for name in ("own.crt", "own.key"))
     answer = {"name": "ANSWER", "value": json.dumps({"status": {"token": READER}})}
     users: list[dict[str, Any]] = [
         {"client-certificate-data": certificate, "client-key-data": key},

@@ -175,9 +175,9 @@ def test_a_wrong_value_is_refused_by_its_name(values: str, named: str) -> None:
 @pytest.fixture(scope="module")
 def secrets(tmp_path_factory: pytest.TempPathFactory) -> Secrets:
     """For each ``security``. Both Secrets have all files of ``rostra init``, as after ``--from-file secrets/``."""
-    folder = tmp_path_factory.mktemp("secrets")
-    assert this_rostra().run(folder, "init", "-servers", SERVERS, str(folder / "made")).returncode == 0
-    files = {file.name: file.read_text() for file in (folder / "made").iterdir()}
+    directory = tmp_path_factory.mktemp("secrets")
+    assert this_rostra().run(directory, "init", "-servers", SERVERS, str(directory / "made")).returncode == 0
+    files = {file.name: file.read_text() for file in (directory / "made").iterdir()}
     now = datetime.now(UTC)
     authority = make_authority(now, 1)
     own = make_certificate(authority, "server", now, 1, ["server.dc1.consul"], [])
@@ -189,11 +189,11 @@ def secrets(tmp_path_factory: pytest.TempPathFactory) -> Secrets:
     return {"rostra-servers": files, "rostra-clients": files, **others}
 
 
-def agents(variant: str, secrets: Secrets, folder: Path) -> Iterator[tuple[str, Any, Loaded]]:
+def agents(variant: str, secrets: Secrets, directory: Path) -> Iterator[tuple[str, Any, Loaded]]:
     """Yields the component, each of its containers, and the settings that rostra starts with there."""
     objects = objects_of(variant)
     for component, pod in pods_in(objects).items():
-        places = {path: f"{folder}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets")}
+        places = {path: f"{directory}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets")}
         for container in pod["containers"]:
             start = started(
                 objects, pod, container, secrets, "rostra-server-0" if component == "server" else "node-0", "10.1.0.7"

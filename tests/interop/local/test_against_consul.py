@@ -255,20 +255,20 @@ def test_thresholds_are_met_alike(clean: Both, tmp_path: Path, codes: list[int],
     """The statuses after each run. Consul believes the very first result whatever the threshold, so each case begins with one that rostra
     believes, too. Consul was once seen to count one failure twice, on a machine with too much to do: the second try counts as well."""
     for number in range(2):
-        folder = tmp_path / str(number)
-        folder.mkdir()
+        directory = tmp_path / str(number)
+        directory.mkdir()
         theirs, ours = (
-            history(deployment, folder / name, codes, options) for name, deployment in (("theirs", clean.consul), ("ours", clean.rostra))
+            history(deployment, directory / name, codes, options) for name, deployment in (("theirs", clean.consul), ("ours", clean.rostra))
         )
         if ours == theirs:
             break
     assert ours == theirs
 
 
-def history(deployment: Deployment, folder: Path, codes: list[int], options: dict[str, Any]) -> list[str]:
+def history(deployment: Deployment, directory: Path, codes: list[int], options: dict[str, Any]) -> list[str]:
     """The check's status after each code. Its script waits before each step. Once it runs again, its last result has been seen."""
-    folder.mkdir()
-    step, begun = folder / "step", folder / "begun"
+    directory.mkdir()
+    step, begun = directory / "step", directory / "begun"
     listed = " ".join(map(str, codes))
     idle = f"echo x >> {begun}; while [ ! -e {step} ]; do sleep 0.05; done; "
     script = f"n=$(cat {step}); rm {step}; echo run-$n; exit $(echo {listed} | cut -d' ' -f$n)"
@@ -277,8 +277,8 @@ def history(deployment: Deployment, folder: Path, codes: list[int], options: dic
     )
     statuses = []
     for position in range(1, len(codes) + 1):
-        (folder / "next").write_text(str(position))
-        (folder / "next").rename(step)
+        (directory / "next").write_text(str(position))
+        (directory / "next").rename(step)
         eventually(lambda position=position: begun.read_text().count("x") == position + 1, 10.0)
         statuses.append(deployment.api.get("/v1/agent/checks").json()["c"]["Status"])
     deployment.api.put("/v1/agent/check/deregister/c")

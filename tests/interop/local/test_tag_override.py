@@ -17,10 +17,10 @@ pytestmark = [pytest.mark.interop("consul"), pytest.mark.process]
 NODE = "n1"
 
 
-def starter(program, folder):
-    """Returns a function that runs the agent on the same data folder each time, and yields a client."""
+def starter(program, directory):
+    """Returns a function that runs the agent on the same data directory each time, and yields a client."""
     ports = Ports.free()
-    flags = ("-server", "-bootstrap", f"-data-dir={folder}/consul", "-hcl=performance { raft_multiplier = 1 }")
+    flags = ("-server", "-bootstrap", f"-data-dir={directory}/consul", "-hcl=performance { raft_multiplier = 1 }")
 
     @contextmanager
     def run():
@@ -31,7 +31,7 @@ def starter(program, folder):
             ):
                 yield client
             return
-        rostra = durable_agent(folder, node=NODE)
+        rostra = durable_agent(directory, node=NODE)
         try:
             rostra.start()
             with httpx.Client(base_url=f"http://{rostra.http_address}", timeout=60) as client:

@@ -79,14 +79,14 @@ def counting(token: str, agents: Sequence[str]) -> Iterator[Counters]:
 
 
 @contextmanager
-def consul_locks(token: str, agents: Sequence[str], folder: Path) -> Iterator[Path]:
+def consul_locks(token: str, agents: Sequence[str], directory: Path) -> Iterator[Path]:
     """``consul lock`` again and again at each agent. Yields a file with a line for each hold: ``alone`` or ``TWO``."""
-    (folder / "holds").touch()
+    (directory / "holds").touch()
     environment = {"PATH": os.environ["PATH"], "CONSUL_HTTP_TOKEN": token, "HOLDER": HOLDER}
     loop = 'while true; do consul lock -http-addr "$0" locks/command "$HOLDER"; sleep 3; done > /dev/null 2>&1'
-    loops = [subprocess.Popen(["sh", "-c", loop, agent], cwd=folder, env=environment, start_new_session=True) for agent in agents]
+    loops = [subprocess.Popen(["sh", "-c", loop, agent], cwd=directory, env=environment, start_new_session=True) for agent in agents]
     try:
-        yield folder / "holds"
+        yield directory / "holds"
     finally:
         for each in loops:
             os.killpg(each.pid, signal.SIGKILL)

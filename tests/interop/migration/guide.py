@@ -21,16 +21,16 @@ LIMIT_S: Final = 60.0
 
 
 class Guide:
-    """A reader with one terminal in ``folder``. ``shown`` has the output of each block that has succeeded."""
+    """A reader with one terminal in ``directory``. ``shown`` has the output of each block that has succeeded."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.shown: list[str] = []
-        self._state = folder / "shell"
+        self._state = directory / "shell"
         self._state.write_text("")
-        self._state.with_suffix(".cwd").write_text(f"{folder}\n")
+        self._state.with_suffix(".cwd").write_text(f"{directory}\n")
         self._steps = list(steps(PAGE))
-        self._environment = {"PATH": os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]]), "HOME": str(folder)}
+        self._environment = {"PATH": os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]]), "HOME": str(directory)}
 
     def follow(self, *, until: str = "") -> None:
         """Goes on up to the section with this title, or to the end."""
@@ -40,7 +40,7 @@ class Guide:
             expected = self._steps.pop(0).text if self._steps and self._steps[0].kind == "expect" else ""
             match step.kind:
                 case "file":
-                    (self.folder / step.name).write_text(step.text)
+                    (self.directory / step.name).write_text(step.text)
                 case "try" if step.text.startswith("rostra snapshot restore"):
                     eventually(lambda: self._restore(step, expected), LIMIT_S, "the restore finds a leader")  # noqa: B023
                 case "try":

@@ -27,7 +27,7 @@ SOON_S = 30.0
 
 @pytest.fixture(scope="module")
 def both(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Deployment, Deployment]]:
-    """Consul and rostra, each with the same folder of definitions."""
+    """Consul and rostra, each with the same directory of definitions."""
     require("consul")
     flag = f"-config-dir={DEFINITIONS}"
     rostra = dev_agent(tmp_path_factory.mktemp("rostra"), flag, node=NODE)

@@ -12,7 +12,7 @@ from tests.support.waiting import eventually
 
 from ...process.harness.http import Api
 from ..stack.agent import DNS, allow_dns, token_for
-from ..stack.isolation import isolated, own_folder
+from ..stack.isolation import isolated, own_directory
 from ..stack.programs import AGENT, Nomad, Vault, recipe
 from .contenders import RULES, Counters, consul_locks, counting
 from .guide import Guide
@@ -25,7 +25,7 @@ AGENTS = [f"127.0.0.{n}:8500" for n in (1, 2, 3, 4)]
 @isolated
 def test_a_cluster_under_vault_and_nomad_moves_there_and_back(require: Callable[..., None]) -> None:
     require("consul", "flock")
-    guide = Guide(own_folder())
+    guide = Guide(own_directory())
     with ExitStack() as running:
         running.enter_context(logs_of_failures(guide))
         guide.follow(until="Prepare")
@@ -36,7 +36,7 @@ def test_a_cluster_under_vault_and_nomad_moves_there_and_back(require: Callable[
         narrow = token_for(api, "locks", RULES)
         api.put("/v1/kv/locks/count", 0).raise_for_status()
         counters = running.enter_context(counting(narrow, AGENTS))
-        holds = running.enter_context(consul_locks(narrow, AGENTS[:2], guide.folder))
+        holds = running.enter_context(consul_locks(narrow, AGENTS[:2], guide.directory))
         vault = running.enter_context(Vault(token_for(api, "vault", recipe("vault").rules)))
         nomad = running.enter_context(Nomad(token_for(api, "nomad", recipe("nomad").rules), identities=True))
         start_programs(vault, nomad, api.token)
@@ -124,6 +124,6 @@ def logs_of_failures(guide: Guide) -> Iterator[None]:
     try:
         yield
     except BaseException as error:
-        for log in sorted(guide.folder.glob("?.log")):
+        for log in sorted(guide.directory.glob("?.log")):
             error.add_note(f"--- {log.name}\n{log.read_text(errors='replace')[-4000:]}")
         raise

@@ -57,12 +57,12 @@ class Scraped:
         return {alert for alert, found in results.items() if any(each["metric"].get("job") != ON_ETCD for each in found)}
 
 
-def secure_node(folder: Path, port: int) -> Deployment:
+def secure_node(directory: Path, port: int) -> Deployment:
     """Begins a secure cluster, with the guide's settings."""
     https = first_block("hcl").replace("0.0.0.0", HOST).replace("8501", str(port))
     acl = f'acl {{ tokens {{ initial_management = "{TOKEN}" }} }}'
-    shared = ("-server", "-init", f"-admission-port={free_port(HOST)}", f"-hcl={https}", f"-hcl={acl}", f"-backup-to={folder}/backups")
-    return six_processes(folder / "six", *shared, token=TOKEN)
+    shared = ("-server", "-init", f"-admission-port={free_port(HOST)}", f"-hcl={https}", f"-hcl={acl}", f"-backup-to={directory}/backups")
+    return six_processes(directory / "six", *shared, token=TOKEN)
 
 
 def configuration(port: int, on_etcd: Deployment) -> str:
@@ -76,21 +76,23 @@ def configuration(port: int, on_etcd: Deployment) -> str:
 
 @pytest.fixture(scope="module")
 def scraped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scraped]:
-    folder, port, address = tmp_path_factory.mktemp("monitoring"), free_port(HOST), f"{HOST}:{free_port(HOST)}"
+    directory, port, address = tmp_path_factory.mktemp("monitoring"), free_port(HOST), f"{HOST}:{free_port(HOST)}"
     with ExitStack() as stack:
-        etcd = stack.enter_context(started(Etcd(folder, 1)))
-        node = secure_node(folder, port)
-        on_etcd = durable_agent(folder / "on-etcd", "-consensus-engine=etcd", f"-etcd-endpoint={etcd.endpoints[0]}")
+        etcd = stack.enter_context(started(Etcd(directory, 1)))
+        node = secure_node(directory, port)
+        on_etcd = durable_agent(directory / "on-etcd", "-consensus-engine=etcd", f"-etcd-endpoint={etcd.endpoints[0]}")
         for each in (node, on_etcd):
             stack.callback(each.stop)
             each.start()
         path = os.pathsep.join([str(Path(sys.executable).parent), os.defpath])
         environment = {"PATH": path, "CONSUL_HTTP_ADDR": f"http://{node.http_address}", "CONSUL_HTTP_TOKEN": TOKEN}
-        subprocess.run(["bash", "-eo", "pipefail", "-c", first_block("sh")], cwd=folder, env=environment, capture_output=True, check=True)
-        shutil.copy(ALERTS, folder)
-        (folder / "prometheus.yml").write_text(configuration(port, on_etcd))
-        flags = [f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/series", f"--web.listen-address={address}"]
-        prometheus = Running(Program(["prometheus"]), folder / "prometheus", flags)
+        subprocess.run(
+            ["bash", "-eo", "pipefail", "-c", first_block("sh")], cwd=directory, env=environment, capture_output=True, check=True
+        )
+        shutil.copy(ALERTS, directory)
+        (directory / "prometheus.yml").write_text(configuration(port, on_etcd))
+        flags = [f"--config.file={directory}/prometheus.yml", f"--storage.tsdb.path={directory}/series", f"--web.listen-address={address}"]
+        prometheus = Running(Program(["prometheus"]), directory / "prometheus", flags)
         stack.callback(prometheus.kill)
         found = Scraped(node, address)
         try:

@@ -15,11 +15,11 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from tests.support.oidc_provider import CLIENT_ID, CLIENT_SECRET, FOLDER, USERS, Provider
+from tests.support.oidc_provider import CLIENT_ID, CLIENT_SECRET, DIRECTORY, USERS, Provider
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
-ROOT: Final = FOLDER / "glewlwyd"
+ROOT: Final = DIRECTORY / "glewlwyd"
 PASSWORD: Final = "password"
 """Of every user, and of the administrator in a new database."""
 SCOPES: Final = ("openid", "email", "groups")
@@ -94,13 +94,13 @@ def running_glewlwyd(
     if not ROOT.is_dir():
         pytest.skip("needs Glewlwyd: run tests/interop/oidc/install")
     port = free_port(host)
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "settings").write_text(SETTINGS.format(host=host, port=port, root=ROOT))
-        with closing(sqlite3.connect(Path(folder, "database"))) as database:
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "settings").write_text(SETTINGS.format(host=host, port=port, root=ROOT))
+        with closing(sqlite3.connect(Path(directory, "database"))) as database:
             tables = (ROOT / "usr/share/dbconfig-common/data/glewlwyd/install/sqlite3").read_text()
             database.executescript(f"PRAGMA synchronous = OFF; {tables} {USER_PROPERTIES}")
         libraries = {"LD_LIBRARY_PATH": ":".join(map(str, ROOT.glob("**/lib/*-linux-gnu")))}
-        with subprocess.Popen([ROOT / "usr/bin/glewlwyd", "--config-file=settings"], cwd=folder, env=libraries, text=True) as process:
+        with subprocess.Popen([ROOT / "usr/bin/glewlwyd", "--config-file=settings"], cwd=directory, env=libraries, text=True) as process:
             try:
                 provider = Glewlwyd(f"http://{host}:{port}/api/oidc", redirect_uris, process)
                 eventually(lambda: httpx.get(f"{provider.origin}/config", trust_env=False, verify=False), 60, "Glewlwyd answers")

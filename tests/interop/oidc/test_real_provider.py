@@ -75,7 +75,7 @@ class Company:
         return answer.text
 
     def audit(self) -> str:
-        return "".join(file.read_text() for file in self.fleet.folder.rglob("audit*.json"))
+        return "".join(file.read_text() for file in self.fleet.directory.rglob("audit*.json"))
 
 
 @pytest.fixture(scope="module")
@@ -98,9 +98,9 @@ def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
             first.api.put("/v1/acl/policy", {"Name": "ops", "Rules": 'key_prefix "" { policy = "write" }'}).raise_for_status()
             found.set_method("company")
             for number in (0, 1):
-                folder = tmp_path_factory.mktemp("login")
-                found.said_at_0_4 = log_in_by_command(found, folder, at=number)
-                found.beside_0_4.append(ask(first, (folder / "token").read_text(), "/v1/acl/token/self").json())
+                directory = tmp_path_factory.mktemp("login")
+                found.said_at_0_4 = log_in_by_command(found, directory, at=number)
+                found.beside_0_4.append(ask(first, (directory / "token").read_text(), "/v1/acl/token/self").json())
             replace(prepared_rostra(), second)
             eventually(lambda: "Account" in found.finish(found.begin()).json(), 60, "all servers know accounts")
             yield found
@@ -201,12 +201,18 @@ def test_the_commands_of_the_guide_give_the_role(company: Company, tmp_path: Pat
 
 
 @contextmanager
-def logging_in(company: Company, folder: Path, at: int = 0, program: Program | None = None) -> Iterator[tuple[subprocess.Popen[str], str]]:
+def logging_in(
+    company: Company, directory: Path, at: int = 0, program: Program | None = None
+) -> Iterator[tuple[subprocess.Popen[str], str]]:
     """``rostra login``, and the address that it shows."""
     program, server = program or this_rostra(), company.fleet.servers[at]
-    flags = [f"-http-addr={server.http_address}", f"-oidc-callback-listen-addr={HOST}:{company.port}", f"-token-sink-file={folder}/token"]
+    flags = [
+        f"-http-addr={server.http_address}",
+        f"-oidc-callback-listen-addr={HOST}:{company.port}",
+        f"-token-sink-file={directory}/token",
+    ]
     command, pipe = [*program.command, "login", "-method=company", "-type=oidc", *flags], subprocess.PIPE
-    with subprocess.Popen(command, env=program.environment_in(folder), stdin=pipe, stderr=pipe, text=True) as process:
+    with subprocess.Popen(command, env=program.environment_in(directory), stdin=pipe, stderr=pipe, text=True) as process:
         try:
             assert process.stderr is not None
             yield process, next(line.strip() for line in process.stderr if re.match(r"\s+http", line))
@@ -214,15 +220,15 @@ def logging_in(company: Company, folder: Path, at: int = 0, program: Program | N
             process.kill()
 
 
-def log_in_by_command(company: Company, folder: Path, at: int = 0, program: Program | None = None) -> str:
-    with logging_in(company, folder, at, program) as (process, url):
+def log_in_by_command(company: Company, directory: Path, at: int = 0, program: Program | None = None) -> str:
+    with logging_in(company, directory, at, program) as (process, url):
         _, said = process.communicate(f"{company.provider.log_in(url, 'ada')}\n", 60)
     assert process.returncode == 0, said
     return said
 
 
-def name_in(company: Company, folder: Path) -> str:
-    return str(ask(company.fleet.servers[1], (folder / "token").read_text(), "/v1/acl/token/self").json()["Name"])
+def name_in(company: Company, directory: Path) -> str:
+    return str(ask(company.fleet.servers[1], (directory / "token").read_text(), "/v1/acl/token/self").json()["Name"])
 
 
 @pytest.mark.browser

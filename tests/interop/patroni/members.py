@@ -23,7 +23,7 @@ from tests.support.users import as_user
 from ...process.harness.http import PLAIN
 
 IS_ROOT: Final = os.geteuid() == 0
-FOLDER: Final = Path(os.environ.get("ROSTRA_PATRONI") or ("/opt/rostra-patroni" if IS_ROOT else Path.home() / ".cache/rostra-patroni"))
+DIRECTORY: Final = Path(os.environ.get("ROSTRA_PATRONI") or ("/opt/rostra-patroni" if IS_ROOT else Path.home() / ".cache/rostra-patroni"))
 USER: Final = "postgres"
 """Whom the processes belong to if the tests run as root, which PostgreSQL refuses."""
 TTL_S: Final = 20
@@ -31,9 +31,9 @@ TTL_S: Final = 20
 
 
 def binaries() -> Path:
-    """The folder of PostgreSQL's programs. Skips the test if something is missing."""
+    """The directory of PostgreSQL's programs. Skips the test if something is missing."""
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin"))
-    if not found or not (FOLDER / "bin/patroni").exists():
+    if not found or not (DIRECTORY / "bin/patroni").exists():
         pytest.skip(f"needs PostgreSQL and Patroni: {Path(__file__).parent / 'install'}")
     return found[-1]
 
@@ -41,20 +41,20 @@ def binaries() -> Path:
 class Member:
     """One PostgreSQL server with its Patroni, which asks the agent at ``consul`` who leads."""
 
-    def __init__(self, folder: Path, name: str, host: str, consul: str, api_port: int = 0) -> None:
+    def __init__(self, directory: Path, name: str, host: str, consul: str, api_port: int = 0) -> None:
         self.name = name
-        self._folder = folder
+        self._directory = directory
         self._binaries = binaries()
         self._host, self._port = host, free_port(host)
         self._api = f"{host}:{api_port or free_port(host)}"
-        self._config = folder / f"{name}.json"
+        self._config = directory / f"{name}.json"
         self._config.write_text(json.dumps(self._settings(consul)))
         self._process: subprocess.Popen[bytes] | None = None
 
     def _settings(self, consul: str) -> Mapping[str, Any]:
         host, port = consul.split(":")
         address = f"{self._host}:{self._port}"
-        parameters = {"unix_socket_directories": str(self._folder), "fsync": "off", "shared_buffers": "8MB"}
+        parameters = {"unix_socket_directories": str(self._directory), "fsync": "off", "shared_buffers": "8MB"}
         return {
             "scope": "demo",
             "name": self.name,
@@ -67,9 +67,9 @@ class Member:
             "postgresql": {
                 "listen": address,
                 "connect_address": address,
-                "data_dir": str(self._folder / self.name),
+                "data_dir": str(self._directory / self.name),
                 "bin_dir": str(self._binaries),
-                "pgpass": str(self._folder / f"{self.name}.pgpass"),
+                "pgpass": str(self._directory / f"{self.name}.pgpass"),
                 "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "copier"}},
                 "pg_hba": ["local all all trust", "host all all 127.0.0.0/8 trust", "host replication copier 127.0.0.0/8 trust"],
             },
@@ -84,14 +84,14 @@ class Member:
         self._config.write_text(json.dumps(settings))
 
     def start(self) -> None:
-        environment = {"PATH": os.defpath, "HOME": str(self._folder), "LANG": "C.UTF-8"}
-        command = [*(as_user(USER) if IS_ROOT else ()), FOLDER / "bin/patroni", self._config]
+        environment = {"PATH": os.defpath, "HOME": str(self._directory), "LANG": "C.UTF-8"}
+        command = [*(as_user(USER) if IS_ROOT else ()), DIRECTORY / "bin/patroni", self._config]
         with self.log.open("ab") as log:
-            self._process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self._folder, env=environment)
+            self._process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self._directory, env=environment)
 
     @property
     def log(self) -> Path:
-        return self._folder / f"{self.name}.log"
+        return self._directory / f"{self.name}.log"
 
     def kill(self) -> None:
         """Ends Patroni, then PostgreSQL, with SIGKILL."""
@@ -100,7 +100,7 @@ class Member:
         self._process.kill()
         self._process.wait()
         try:
-            postmaster = int((self._folder / self.name / "postmaster.pid").read_text().split()[0])
+            postmaster = int((self._directory / self.name / "postmaster.pid").read_text().split()[0])
             os.kill(postmaster, signal.SIGKILL)
         except (FileNotFoundError, ProcessLookupError):
             pass  # it had not started, or has ended
@@ -131,10 +131,10 @@ def members(consul: str | Sequence[str], hosts: Sequence[str], api_port: int = 0
     all, or one agent for each."""
     agents = [consul] * len(hosts) if isinstance(consul, str) else consul
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="patroni-", ignore_cleanup_errors=True)))
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="patroni-", ignore_cleanup_errors=True)))
         if IS_ROOT:
-            os.chown(folder, pwd.getpwnam(USER).pw_uid, -1)
-        every = [Member(folder, f"p{number}", host, agents[number - 1], api_port) for number, host in enumerate(hosts, 1)]
+            os.chown(directory, pwd.getpwnam(USER).pw_uid, -1)
+        every = [Member(directory, f"p{number}", host, agents[number - 1], api_port) for number, host in enumerate(hosts, 1)]
         for member in every:
             stack.callback(member.kill)
         try:

@@ -36,16 +36,16 @@ def test_postgresql_has_one_leader_and_fails_over(require: Callable[..., None], 
         print(f"{name}: {run.result():.1f} s until the next member led")
 
 
-def on_consul(folder: Path) -> float:
+def on_consul(directory: Path) -> float:
     """One server without access control."""
-    servers = servers_in(folder, 1, network=NETWORK, first_host=1, program=Program(["consul"]))
+    servers = servers_in(directory, 1, network=NETWORK, first_host=1, program=Program(["consul"]))
     with started(servers), members(servers.machines[0].http, [f"{NETWORK}.11", f"{NETWORK}.12"]) as both:
         return run_scenario(servers.machines[0].api, *both)
 
 
-def on_rostra(folder: Path) -> float:
+def on_rostra(directory: Path) -> float:
     """A cluster of ``rostra init``. Each member has a client of its own, and the token of ``rostra grant``."""
-    with secure_cluster(folder, TRUSTING) as cluster:
+    with secure_cluster(directory, TRUSTING) as cluster:
         clients = [cluster.client, cluster.add_client("client-2")]
         grant = cluster.grant("patroni", "-for=demo")
         with members([each.api.address for each in clients], [each.host for each in clients]) as both:

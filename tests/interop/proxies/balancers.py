@@ -16,7 +16,7 @@ from tests.support.waiting import eventually
 from ...process.harness.program import Program
 from ...process.harness.running import Running
 from ...process.pages.page import steps
-from ..stack.isolation import ROOT, Arguments, in_namespaces, own_folder
+from ..stack.isolation import ROOT, Arguments, in_namespaces, own_directory
 
 PROXIES = ("haproxy", "nginx")
 URL = "http://127.0.0.1:8500"
@@ -37,7 +37,7 @@ class NameServer:
     """Serves the name ``gateway``, and becomes the resolver of the test's namespaces."""
 
     def __init__(self) -> None:
-        directory = own_folder()
+        directory = own_directory()
         self._records = directory / "records"
         self._records.touch()
         options = ["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--local=/#/", f"--addn-hosts={self._records}"]
@@ -56,7 +56,7 @@ class NameServer:
 def balancer(proxy: str, *, timeout: str = "11m") -> Iterator[NameServer]:
     """Starts the proxy before the name ``gateway`` exists. Adds the proxy's log to a failure."""
     names = NameServer()
-    file = own_folder() / "proxy.conf"
+    file = own_directory() / "proxy.conf"
     file.write_text(_configuration(proxy).replace("11m", timeout))
     arguments = ["-db", "-f", str(file)] if proxy == "haproxy" else ["-e", "stderr", "-p", str(file.parent), "-c", str(file)]
     process = Running(Program([proxy]), file.parent, arguments)

@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 from ...process.harness.program import Program
 from ...process.harness.running import Running
-from ..stack.isolation import ROOT, own_folder
+from ..stack.isolation import ROOT, own_directory
 from .balancers import NameServer, with_proxies
 
 UNANSWERED = 5000
@@ -20,7 +20,7 @@ UNANSWERED = 5000
 
 @with_proxies
 def test_unanswered_queries_do_not_block_the_healthy_replica():
-    directory = own_folder()
+    directory = own_directory()
     module = Path(shutil.which("nginx")).parents[1] / "lib/nginx/modules/ngx_stream_module.so"
     text = (ROOT / "deploy/docker/dns-balancer.conf").read_text().replace("/tmp/", f"{directory}/").replace("dns:8600", "gateway:8601")
     (directory / "nginx.conf").write_text(f"load_module {module};\n{text}")

@@ -13,7 +13,7 @@ from ...process.harness.deployment import HOST, dev_agent
 from ...process.harness.http import PLAIN
 from ...process.harness.program import Program
 from ...process.harness.running import Running
-from ..stack.isolation import own_folder
+from ..stack.isolation import own_directory
 from .balancers import with_proxies
 
 INSTANCES = sized(520, full=1000)
@@ -51,7 +51,7 @@ def reaches_many_instances(port: int) -> bool:
 
 @with_proxies
 def test_large_services_and_prepared_queries_are_served_over_ipv4_and_ipv6() -> None:
-    directory = own_folder()
+    directory = own_directory()
     subprocess.run(["ip", "route", "add", "local", "fd00::/64", "dev", "lo"], check=True)
     with ExitStack() as stack:
         agent = dev_agent(directory)

@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 from ...process.harness.http import PLAIN
 from ...process.harness.program import Program
 from ...process.harness.running import Running
-from ..stack.isolation import own_folder
+from ..stack.isolation import own_directory
 from .balancers import PROXIES, URL, balancer, with_proxies
 
 pytestmark = pytest.mark.timeout(400)
@@ -31,7 +31,7 @@ HEARTBEATS = 5
 
 def start(*arguments):
     """The process exits with the test's PID namespace."""
-    return Running(Program([sys.executable]), own_folder(), arguments)
+    return Running(Program([sys.executable]), own_directory(), arguments)
 
 
 @pytest.mark.parametrize("proxy", PROXIES)

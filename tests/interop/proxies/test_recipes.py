@@ -65,7 +65,7 @@ def instance(cluster: SecureCluster, name: str) -> Iterator[None]:
 
 
 @contextmanager
-def proxy(cluster: SecureCluster, program: str, folder: Path) -> Iterator[httpx.Client]:
+def proxy(cluster: SecureCluster, program: str, directory: Path) -> Iterator[httpx.Client]:
     """Runs the program with its recipe, on loopback and with the ports of this test."""
     page, language, arguments = RECIPES[program]
     (text,) = (block.text for block in blocks(GUIDES / page) if block.language == language)
@@ -78,9 +78,9 @@ def proxy(cluster: SecureCluster, program: str, folder: Path) -> Iterator[httpx.
         "0.0.0.0, port_value: 8080": f"{HOST}, port_value: {port}",
     }.items():
         text = text.replace(shown, used)
-    file = folder / f"proxy.{language}"
+    file = directory / f"proxy.{language}"
     file.write_text(f"{text}\n")
-    with subprocess.Popen([program, *arguments.split(), file], env={"PATH": os.environ["PATH"], "HOME": str(folder)}) as process:
+    with subprocess.Popen([program, *arguments.split(), file], env={"PATH": os.environ["PATH"], "HOME": str(directory)}) as process:
         try:
             with httpx.Client(base_url=f"http://{HOST}:{port}", trust_env=False) as client:
                 yield client

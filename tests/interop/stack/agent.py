@@ -23,7 +23,7 @@ from ...process.harness.http import Api
 from ...process.harness.names import Resolver
 from ...process.harness.program import Program, this_rostra
 from ...process.harness.running import Running
-from .isolation import own_folder
+from .isolation import own_directory
 from .programs import AGENT, LIMIT_S, from_guide
 
 DNS: Final = Resolver("127.0.0.1", 8600)
@@ -33,7 +33,7 @@ with_and_without_acl: Final = pytest.mark.parametrize("has_acl", [False, True], 
 def cluster_of_init(*flags: str, servers: int = 1) -> AbstractContextManager[SecureCluster]:
     """Its client is at ``AGENT``."""
     ports = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
-    return secure_cluster(own_folder() / "cluster", *flags, servers=servers, client_host="127.0.0.1", ports=ports)
+    return secure_cluster(own_directory() / "cluster", *flags, servers=servers, client_host="127.0.0.1", ports=ports)
 
 
 def grant_by_guide(cluster: SecureCluster, name: str) -> Grant:
@@ -58,12 +58,12 @@ def agent_for(program: str, has_acl: bool) -> Iterator[tuple[Api, str]]:
 @contextmanager
 def running_agent(*, is_consul: bool = False) -> Iterator[Api]:
     """Yields the API of a server without access control."""
-    folder = own_folder() / "agent"
-    folder.mkdir()
-    (folder / "agent.json").write_text(json.dumps({"performance": {"raft_multiplier": 1}}))
-    flags = ("-server", "-bootstrap", f"-data-dir={folder}/data", f"-config-file={folder}/agent.json")
+    directory = own_directory() / "agent"
+    directory.mkdir()
+    (directory / "agent.json").write_text(json.dumps({"performance": {"raft_multiplier": 1}}))
+    flags = ("-server", "-bootstrap", f"-data-dir={directory}/data", f"-config-file={directory}/agent.json")
     program = Program(["consul"]) if is_consul or os.environ.get("STACK_AGENT") == "consul" else this_rostra()
-    process = Running(program, folder, agent_command(*flags, node="n1", program=()))
+    process = Running(program, directory, agent_command(*flags, node="n1", program=()))
     try:
         with closing(Api(AGENT)) as api:
             eventually(lambda: api.get("/v1/health/node/n1").json(), LIMIT_S, "the agent is registered")

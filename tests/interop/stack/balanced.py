@@ -14,7 +14,7 @@ from tests.support.waiting import eventually
 from ...process.harness.http import PLAIN
 from ...process.harness.program import Program
 from ...process.harness.running import Running
-from .isolation import own_folder
+from .isolation import own_directory
 from .programs import LIMIT_S
 
 REPLICAS = {"a": "127.0.34.1", "b": "127.0.34.2"}
@@ -55,13 +55,13 @@ class Balanced:
             self.servers.append(site.machine(f"server-{number}").start("-server", join).serves())
         self._flags = [*(f"-servers={each.host}" for each in self.servers), "-ui", *replica_flags]
         if is_secure:
-            invitation = site.folder / "edge.invite"
+            invitation = site.directory / "edge.invite"
             invitation.write_text(self.server.cli("invite", "-edge", "-ttl=never"))
             self._flags.append(f"-invite-file={invitation}")
 
     def start(self, name: str, *words: str) -> Running:
         """Starts a command of rostra."""
-        self.processes[name] = Running(self.site.program, self.site.folder, words)
+        self.processes[name] = Running(self.site.program, self.site.directory, words)
         return self.processes[name]
 
     def start_replica(self, name: str) -> None:
@@ -79,7 +79,7 @@ class Balanced:
 
     def cli(self, *words: str) -> str:
         """Runs a command through HAProxy, which must succeed."""
-        done = self.site.program.run(self.site.folder, *words, env={"CONSUL_HTTP_TOKEN": self.site.token})
+        done = self.site.program.run(self.site.directory, *words, env={"CONSUL_HTTP_TOKEN": self.site.token})
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
@@ -88,20 +88,20 @@ class Balanced:
         if not self.site.token:
             return ""
         self.cli("grant", program, "-program", program, "-addr=http://127.0.0.1:8500", *flags)
-        return (self.site.folder / "work" / f"{program}.env").read_text().partition("TOKEN=")[2].split()[0]
+        return (self.site.directory / "work" / f"{program}.env").read_text().partition("TOKEN=")[2].split()[0]
 
 
 @contextmanager
 def balanced(*, is_secure: bool, servers: int = 1, replica_flags: Sequence[str] = ()) -> Iterator[Balanced]:
     """The logs of all processes are added to whatever goes wrong."""
     ports = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
-    with site_in(own_folder() / "cluster", ports=ports) as site:
+    with site_in(own_directory() / "cluster", ports=ports) as site:
         cluster = Balanced(site, is_secure=is_secure, servers=servers, replica_flags=replica_flags)
         try:
             for name in REPLICAS:
                 cluster.start_replica(name)
-            (site.folder / "haproxy.cfg").write_text(HAPROXY)
-            cluster.processes["haproxy"] = Running(Program(["haproxy"]), site.folder, ["-db", "-f", f"{site.folder}/haproxy.cfg"])
+            (site.directory / "haproxy.cfg").write_text(HAPROXY)
+            cluster.processes["haproxy"] = Running(Program(["haproxy"]), site.directory, ["-db", "-f", f"{site.directory}/haproxy.cfg"])
             cluster.wait_until_used(*REPLICAS)
             yield cluster
         except BaseException as error:

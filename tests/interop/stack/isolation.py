@@ -26,7 +26,7 @@ BINARIES: Final = Path(os.environ.get("ROSTRA_STACK") or "/opt/rostra-stack", "b
 NAMESPACES: Final = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 FIRST_PROCESS: Final = ("sh", "-c", 'ip link set lo up && "$@"; exit $?', "sh")
 """The shell stays the first process, and collects the orphans."""
-FOLDER_VARIABLE: Final = "ROSTRA_ISOLATED_FOLDER"
+DIRECTORY_VARIABLE: Final = "ROSTRA_ISOLATED_FOLDER"
 
 
 def isolated(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
@@ -39,7 +39,7 @@ def in_namespaces(test: Callable[Arguments, None], prepare: Callable[[], object]
 
     @functools.wraps(test)
     def run(*arguments: Arguments.args, **named: Arguments.kwargs) -> None:
-        if FOLDER_VARIABLE in os.environ:
+        if DIRECTORY_VARIABLE in os.environ:
             test(*arguments, **named)
         else:
             require_namespaces(through)
@@ -49,20 +49,31 @@ def in_namespaces(test: Callable[Arguments, None], prepare: Callable[[], object]
     return run
 
 
-def own_folder() -> Path:
-    """The test's folder, which every user may enter. Fails outside of the namespaces, so that no program is started there."""
-    assert FOLDER_VARIABLE in os.environ, "the test needs @isolated"
+def own_directory() -> Path:
+    """The test's directory, which every user may enter. Fails outside of the namespaces, so that no program is started there."""
+    assert DIRECTORY_VARIABLE in os.environ, "the test needs @isolated"
     assert [name for _, name in socket.if_nameindex()] == ["lo"], "the test can reach a network"
-    return Path(os.environ[FOLDER_VARIABLE])
+    return Path(os.environ[DIRECTORY_VARIABLE])
 
 
 def _run_inside(test_id: str, through: Sequence[str]) -> None:
-    with tempfile.TemporaryDirectory(prefix="stack-") as folder:
-        os.chmod(folder, 0o755)
+    with tempfile.TemporaryDirectory(prefix="stack-") as directory:
+        os.chmod(directory, 0o755)
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "CONSUL_"))}
-        environment |= {FOLDER_VARIABLE: folder, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+        environment |= {DIRECTORY_VARIABLE: directory, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
         plugins = ("-p", "pytest_timeout", "-p", "pytest_asyncio.plugin", "-p", "no:cacheprovider")
-        command = [*through, sys.executable, "-m", "pytest", "-qs", "--tb=short", "-rs", *plugins, f"--basetemp={folder}/pytest", test_id]
+        command = [
+            *through,
+            sys.executable,
+            "-m",
+            "pytest",
+            "-qs",
+            "--tb=short",
+            "-rs",
+            *plugins,
+            f"--basetemp={directory}/pytest",
+            test_id,
+        ]
         done = subprocess.run([*NAMESPACES, *FIRST_PROCESS, *command], cwd=ROOT, env=environment, capture_output=True, check=False)
     output = (done.stdout + done.stderr).decode(errors="backslashreplace")
     if done.returncode != 0:

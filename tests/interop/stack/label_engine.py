@@ -74,10 +74,10 @@ class _Datagrams(asyncio.DatagramProtocol):
 class StandIn:
     """``socket`` shows all containers. ``machines`` has the address of each machine, and a socket that shows only its own."""
 
-    def __init__(self, folder: Path, machines: int = 1) -> None:
+    def __init__(self, directory: Path, machines: int = 1) -> None:
         self.listeners = Listeners()
-        self.socket = folder / "all.sock"
-        self.machines = [(f"127.0.0.{number + 2}", folder / f"{number}.sock") for number in range(machines)]
+        self.socket = directory / "all.sock"
+        self.machines = [(f"127.0.0.{number + 2}", directory / f"{number}.sock") for number in range(machines)]
         self._containers: dict[str, dict[str, Any]] = {}
         self._streams: dict[asyncio.StreamWriter, int | None] = {}
         self._numbers = itertools.count(1)

@@ -102,14 +102,14 @@ class Judge:
         server = engine.machines[0][0]
         with contextlib.ExitStack() as stack, self.direct, self.through, contextlib.closing(Api(f"{server}:8500")) as self.api:
             for number, (program, (address, path)) in enumerate(zip(programs, engine.machines, strict=True)):
-                folder = self.through.folder / f"n{number}"
-                folder.mkdir()
+                directory = self.through.directory / f"n{number}"
+                directory.mkdir()
                 settings = {"acl": ACL, "containers": {"token": TOKEN}, "performance": {"raft_multiplier": 1}}
-                (folder / "agent.json").write_text(json.dumps(settings))
-                flags = [f"-node=n{number}", f"-bind={address}", f"-client={address}", f"-config-file={folder}/agent.json"]
+                (directory / "agent.json").write_text(json.dumps(settings))
+                flags = [f"-node=n{number}", f"-bind={address}", f"-client={address}", f"-config-file={directory}/agent.json"]
                 flags += [f"-retry-join={server}", "-retry-interval=1s"] if number else ["-server", "-bootstrap"]
                 with_engine = replace(program, environment={**program.environment, "DOCKER_HOST": f"unix://{path}"})
-                stack.callback(Running(with_engine, folder, ["agent", "-containers", f"-data-dir={folder}/data", *flags]).kill)
+                stack.callback(Running(with_engine, directory, ["agent", "-containers", f"-data-dir={directory}/data", *flags]).kill)
             self.api.act_for(TOKEN)
             eventually(lambda: len(self.api.get("/v1/catalog/nodes").json()) == len(programs), LIMIT_S, "the agents are registered")
             self.direct.start("docker", {"endpoint": f"unix://{engine.socket}"})

@@ -26,7 +26,7 @@ from tests.support.users import as_user
 from tests.support.waiting import eventually
 
 from ...process.harness.http import PLAIN, Json
-from .isolation import BINARIES, ROOT, own_folder
+from .isolation import BINARIES, ROOT, own_directory
 
 AGENT: Final = "127.0.0.1:8500"
 LIMIT_S: Final = 60.0
@@ -57,15 +57,15 @@ def from_guide(words: str) -> str:
 
 
 class Daemon:
-    """A program with a folder of its own and an HTTP API at ``address``."""
+    """A program with a directory of its own and an HTTP API at ``address``."""
 
     def __init__(self, program: str, name: str, address: str) -> None:
         self._program = program
         self.name = name
-        self.folder = own_folder() / name
-        self.folder.mkdir()
-        os.chown(self.folder, pwd.getpwnam(USER).pw_uid, -1)
-        self.log = self.folder / "log"
+        self.directory = own_directory() / name
+        self.directory.mkdir()
+        os.chown(self.directory, pwd.getpwnam(USER).pw_uid, -1)
+        self.log = self.directory / "log"
         self.http = httpx.Client(base_url=f"http://{address}", timeout=stretched(LIMIT_S), **PLAIN)
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -105,14 +105,14 @@ class Daemon:
             self._process = subprocess.Popen(words, stdout=log, stderr=log, **self._confined(variables))
 
     def _write(self, name: str, text: str) -> str:
-        path = self.folder / name
+        path = self.directory / name
         path.write_text(text)
         path.chmod(0o644)
         return str(path)
 
     def _confined(self, variables: Mapping[str, str] | None = None) -> Mapping[str, Any]:
-        environment = {"PATH": os.defpath, "HOME": str(self.folder), "TMPDIR": str(self.folder), **QUIET, **(variables or {})}
-        return {"env": environment, "cwd": self.folder, "stdin": subprocess.DEVNULL}
+        environment = {"PATH": os.defpath, "HOME": str(self.directory), "TMPDIR": str(self.directory), **QUIET, **(variables or {})}
+        return {"env": environment, "cwd": self.directory, "stdin": subprocess.DEVNULL}
 
 
 class Nomad(Daemon):
@@ -146,7 +146,7 @@ class Nomad(Daemon):
             telemetry {{ prometheus_metrics = true }}
             {consul}
         """
-        arguments = ("agent", "-config", self._write("nomad.hcl", config), "-data-dir", str(self.folder / "data"))
+        arguments = ("agent", "-config", self._write("nomad.hcl", config), "-data-dir", str(self.directory / "data"))
         is_new = not self.log.exists()
         self._launch(*arguments)
         if is_new:  # The client may ask the server before that has made its keys. It would ask again only after 15 to 30 s.
@@ -221,7 +221,7 @@ class Templates(Daemon):
 
     def __init__(self) -> None:
         super().__init__("vault", "templates", AGENT)
-        self.rendered = self.folder / "rendered"
+        self.rendered = self.directory / "rendered"
 
     def start(self, vault: Vault, template: str) -> None:
         config = f"""
@@ -291,8 +291,8 @@ class RabbitMQ(Daemon):
             "RABBITMQ_DIST_PORT": str(25670 + self._number),
             "RABBITMQ_CONFIG_FILE": self._write("rabbitmq.conf", config),
             "RABBITMQ_ENABLED_PLUGINS_FILE": self._write("plugins", "[rabbitmq_peer_discovery_consul]."),
-            "RABBITMQ_MNESIA_BASE": str(self.folder / "data"),
-            "RABBITMQ_LOG_BASE": str(self.folder),
+            "RABBITMQ_MNESIA_BASE": str(self.directory / "data"),
+            "RABBITMQ_LOG_BASE": str(self.directory),
             "RABBITMQ_LOGS": "-",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-setcookie test +S 1",
         }

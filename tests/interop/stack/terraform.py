@@ -10,7 +10,7 @@ import pytest
 from ...process.admission.granted import Grant, SecureCluster
 from ..provisioning.tools import TOOLS, run
 from .agent import grant_by_guide
-from .isolation import own_folder
+from .isolation import own_directory
 from .programs import QUIET, from_guide
 
 TERRAFORM = TOOLS / "terraform" / "bin" / "terraform"
@@ -19,10 +19,10 @@ needs_terraform = pytest.mark.skipif(not TERRAFORM.exists(), reason="needs Terra
 
 def project(program: Path, grant: Grant, resources: str) -> Callable[[str], str]:
     """Returns a function that runs a command of the program, which must succeed."""
-    folder = own_folder() / "project"
-    folder.mkdir()
-    (folder / "main.tf").write_text(grant.settings + resources)
-    return lambda words: run(["sh", "-c", f". {grant.file} && {program} {words}"], folder, HOME=str(folder), **QUIET)
+    directory = own_directory() / "project"
+    directory.mkdir()
+    (directory / "main.tf").write_text(grant.settings + resources)
+    return lambda words: run(["sh", "-c", f". {grant.file} && {program} {words}"], directory, HOME=str(directory), **QUIET)
 
 
 def register_by_guide(cluster: SecureCluster) -> Callable[[str], str]:

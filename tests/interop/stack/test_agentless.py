@@ -45,7 +45,7 @@ app = registered(FastAPI(), Service("web", tags=["asgi"], address="{WEB}", port=
 @contextmanager
 def running(cluster, name, token, *command):
     program = Program(["env", f"CONSUL_HTTP_TOKEN={token}", f"NODE_PATH={LIBRARIES / 'node_modules'}"])
-    process = cluster.processes[name] = Running(program, cluster.site.folder, command)
+    process = cluster.processes[name] = Running(program, cluster.site.directory, command)
     yield
     process.send(signal.SIGTERM)
     process.wait(LIMIT_S)
@@ -53,7 +53,7 @@ def running(cluster, name, token, *command):
 
 @contextmanager
 def python_client(cluster, token):
-    (cluster.site.folder / "work" / "web.py").write_text(APPLICATION)
+    (cluster.site.directory / "work" / "web.py").write_text(APPLICATION)
     with running(cluster, "uvicorn", token, sys.executable, "-m", "uvicorn", "web:app", f"--host={WEB}"):
         yield {"asgi.web": [WEB]}
 
@@ -78,10 +78,10 @@ def consul_cli(cluster, token):
     """The instance has an HTTP check of the Python application, so it is in DNS only after the runner has called that."""
 
     def services(verb):
-        done = Program([shutil.which("consul")]).run(cluster.site.folder, "services", verb, f"-token={token}", str(file))
+        done = Program([shutil.which("consul")]).run(cluster.site.directory, "services", verb, f"-token={token}", str(file))
         assert done.returncode == 0, done.stderr
 
-    file = cluster.site.folder / "web.json"
+    file = cluster.site.directory / "web.json"
     check = {"http": f"http://{WEB}:8000/docs", "interval": "1s", "timeout": "60s"}
     file.write_text(json.dumps({"service": {"id": "cli", "name": "web", "tags": ["cli"], "address": WEB, "check": check}}))
     services("register")

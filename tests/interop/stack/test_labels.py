@@ -12,7 +12,7 @@ from tests.support.waiting import eventually
 from ...process.deploy.previous import NoHistory, commit_of, program_of
 from ...process.harness.program import Program, this_rostra
 from . import label_cases as forms
-from .isolation import isolated, own_folder
+from .isolation import isolated, own_directory
 from .label_cases import Box, drawn, written
 from .label_engine import StandIn
 from .label_judge import Judge
@@ -29,7 +29,7 @@ TWO_PROJECTS = written((), (forms.with_password,))
 
 def released() -> Program:
     try:
-        return program_of(commit_of("0.4.0"), own_folder() / "released")
+        return program_of(commit_of("0.4.0"), own_directory() / "released")
     except NoHistory as reason:
         pytest.skip(str(reason))
 
@@ -38,7 +38,7 @@ def released() -> Program:
 @isolated
 def test_drawn_labels_have_the_same_result_or_are_named(seeds: range) -> None:
     judge = Judge()
-    with judge.running(StandIn(own_folder()), this_rostra()):
+    with judge.running(StandIn(own_directory()), this_rostra()):
         judge.judge(TWO_PROJECTS)
         eventually(lambda: "app is in the projects blog and wiki." in judge.status(), LIMIT_S, "the status names both projects")
         found = judge.api.get("/v1/catalog/service/app?tag=wiki").json()
@@ -53,7 +53,7 @@ def test_drawn_labels_have_the_same_result_or_are_named(seeds: range) -> None:
 @isolated
 def test_replicas_on_a_machine_of_the_released_version_lose_no_route() -> None:
     judge = Judge()
-    with judge.running(StandIn(own_folder(), machines=2), this_rostra(), released()):
+    with judge.running(StandIn(own_directory(), machines=2), this_rostra(), released()):
         for form in (
             forms.plain,
             forms.service_with_the_catalogs_name,
@@ -73,7 +73,7 @@ def test_replicas_on_a_machine_of_the_released_version_lose_no_route() -> None:
 @isolated
 def test_references_between_providers_work_as_with_the_released_version() -> None:
     """Traefik also runs its Docker provider, for a machine without an agent. Of the two replicas, the released version has one."""
-    judge, engine = Judge(), StandIn(own_folder(), machines=3)
+    judge, engine = Judge(), StandIn(own_directory(), machines=3)
 
     def definer(name: str, machine: int) -> Box:
         labels = {"middlewares.mark.addprefix.prefix": f"/{name}", f"routers.{name}.rule": f"Host(`{name}`)"}
@@ -109,7 +109,7 @@ def test_references_between_providers_work_as_with_the_released_version() -> Non
 def test_two_projects_on_two_machines_are_kept_apart_and_named() -> None:
     judge, case = Judge(), written((), (), replicas=1)
     case.boxes[1].machine = 1
-    with judge.running(StandIn(own_folder(), machines=2), this_rostra(), this_rostra()):
+    with judge.running(StandIn(own_directory(), machines=2), this_rostra(), this_rostra()):
         judge.judge(case)
         eventually(lambda: "n0, n1: " in judge.status() and "blog and wiki" in judge.status(), LIMIT_S, "both nodes report it")
 
@@ -117,7 +117,7 @@ def test_two_projects_on_two_machines_are_kept_apart_and_named() -> None:
 @isolated
 def test_the_judge_finds_the_fault_of_the_released_version() -> None:
     judge = Judge()
-    with judge.running(StandIn(own_folder()), released()):
+    with judge.running(StandIn(own_directory()), released()):
         judge.judge(written(()))
         with pytest.raises(AssertionError, match=r"main0.example/ has another result: .*wiki-app-[12]"):
             judge.judge(TWO_PROJECTS, within_s=2)
@@ -126,9 +126,9 @@ def test_the_judge_finds_the_fault_of_the_released_version() -> None:
 @isolated
 def test_guessed_names_route_as_with_both_released_versions() -> None:
     """The third machine has version 0.5. Traefik's own file uses the names of both versions."""
-    judge, engine = Judge(), StandIn(own_folder(), machines=3)
+    judge, engine = Judge(), StandIn(own_directory(), machines=3)
     try:
-        fifth = program_of(commit_of("0.5.0"), own_folder() / "fifth")
+        fifth = program_of(commit_of("0.5.0"), own_directory() / "fifth")
     except NoHistory as reason:
         pytest.skip(str(reason))
 
@@ -146,7 +146,7 @@ def test_guessed_names_route_as_with_both_released_versions() -> None:
 
         eventually(compare, LIMIT_S, f"{host} reaches {names}")
 
-    file = own_folder() / "routes.yaml"
+    file = own_directory() / "routes.yaml"
     routers = {name: {"rule": f"Host(`{name}.file`)", "service": f"{name}@consulcatalog"} for name in ("web", "web-blue")}
     file.write_text(json.dumps({"http": {"routers": routers}}))
     judge.through.further["file"] = {"filename": str(file)}

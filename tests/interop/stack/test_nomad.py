@@ -90,7 +90,7 @@ def check_attributes(nomad: Nomad, *, is_server: bool) -> None:
 def check_restart(api: Api, nomad: Nomad) -> None:
     """Without its page, the task fails its check. Nomad restarts it, and the new task gets the page again."""
     (allocation,) = nomad.allocations()
-    (nomad.folder / "data/alloc" / allocation["ID"] / "web/local/index.html").unlink()
+    (nomad.directory / "data/alloc" / allocation["ID"] / "web/local/index.html").unlink()
     eventually(lambda: nomad.allocations()[0]["TaskStates"]["web"]["Restarts"], LIMIT_S, "the task is restarted")
     api.put("/v1/kv/colour", "green").raise_for_status()
     wait_for(api, ["live"])

@@ -118,7 +118,7 @@ def start_nomad(stack: ExitStack, cluster: SecureCluster, agent: Machine) -> Jud
 
 def start_holder(stack: ExitStack, cluster: SecureCluster, agent: Machine, *command: str) -> Judge:
     variables = {"CONSUL_HTTP_ADDR": agent.api.address, "CONSUL_HTTP_TOKEN": cluster.site.token}
-    holder = Running(Program(command, variables), cluster.site.folder, ())
+    holder = Running(Program(command, variables), cluster.site.directory, ())
     stack.callback(holder.kill)
     eventually(lambda: "holds" in holder.lines or not holder.is_running, LIMIT_S)
     assert holder.is_running, holder.output

@@ -18,7 +18,7 @@ from ..patroni.members import binaries, members
 from ..patroni.observers import holder
 from ..proxies.balancers import PROXIES, URL, balancer
 from .balanced import REPLICAS, Balanced, wait_for_renewal
-from .isolation import isolated, own_folder
+from .isolation import isolated, own_directory
 from .programs import AGENT, LIMIT_S, Prometheus, Traefik, from_guide, recipe
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
@@ -48,7 +48,7 @@ def send(host, token, path, body=None):
 
 def start_locks(cluster):
     command = Program([shutil.which("consul"), "lock", f"-token={cluster.site.token}"])
-    locks = {f"lock-{number}": Running(command, cluster.site.folder, [f"l{number}", HOLD]) for number in range(LOCKS)}
+    locks = {f"lock-{number}": Running(command, cluster.site.directory, [f"l{number}", HOLD]) for number in range(LOCKS)}
     cluster.processes.update(locks)
     for lock in locks.values():
         lock.wait_for_line("held", LIMIT_S)
@@ -61,7 +61,7 @@ def test_routes_follow_health_and_locks_survive_each_replica(require, proxy):
     require("consul", "dnsmasq", proxy)
     binaries()
     with ExitStack() as stack:
-        site = stack.enter_context(site_in(own_folder() / "cluster", ports=PORTS))
+        site = stack.enter_context(site_in(own_directory() / "cluster", ports=PORTS))
         cluster = Balanced(site, is_secure=True, replica_flags=['-hcl=agentless { client_address = "X-Forwarded-For" }'])
         stack.callback(lambda: [process.kill() for process in cluster.processes.values()])
         for name in REPLICAS:

@@ -48,7 +48,7 @@ class Guarded(Fleet):
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         block: int,
         *,
         form: str = AGENTS,
@@ -58,10 +58,10 @@ class Guarded(Fleet):
         down_policies: Sequence[str] = ("extend-cache", "deny", "allow"),
         apart: Sequence[str] = (),
     ) -> None:
-        file = folder / "acl.hcl"
+        file = directory / "acl.hcl"
         file.write_text(settings)
         flags = [f"-config-file={file}"]
-        super().__init__(folder, form, block=block, servers=servers, datacenter=datacenter, flags=flags, token=ROOT, apart=apart)
+        super().__init__(directory, form, block=block, servers=servers, datacenter=datacenter, flags=flags, token=ROOT, apart=apart)
         self.secrets = {ROOT, RECOVERY, AGENT, DNS, UNKNOWN}
         self._said_before = ""
         for policy in down_policies:

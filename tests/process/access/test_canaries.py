@@ -76,7 +76,7 @@ class Marked:
         self.node.api.get(last)
         eventually(lambda: last in self.node.output, 20, "the log is complete")
         self.node.api.put(f"/v1/kv/last{len(self.errors)}")
-        audit = self.node.folder / "audit.json"
+        audit = self.node.directory / "audit.json"
         eventually(lambda: f"last{len(self.errors)}" in audit.read_text(), 20, "the audit log is complete")
         (port,) = self.node.metrics_ports.values()
         paths = ("agent/self", "agent/metrics", "agent/checks", "health/state/any", "console/now", "console/changes")
@@ -96,10 +96,10 @@ class Marked:
 
 @pytest.fixture(scope="module")
 def marked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Marked]:
-    folder: Path = tmp_path_factory.mktemp("canaries")
+    directory: Path = tmp_path_factory.mktemp("canaries")
     url = f"http://user:{MARK}@{HOST}:{free_port(HOST)}/health?key={MARK}"
-    (folder / "marked.hcl").write_text(SETTINGS.format(key=GOSSIP_KEY, root=ROOT, mark=MARK, folder=folder, url=url))
-    node = durable_agent(folder, f"-config-file={folder}/marked.hcl")
+    (directory / "marked.hcl").write_text(SETTINGS.format(key=GOSSIP_KEY, root=ROOT, mark=MARK, folder=directory, url=url))
+    node = durable_agent(directory, f"-config-file={directory}/marked.hcl")
     node.api.act_for(ROOT)
     marked = Marked(node, url)
     try:

@@ -148,7 +148,7 @@ def test_the_commands_of_either_program_use_tokens(fleet: Guarded) -> None:
     token = fleet.create(f'{FIND} key_prefix "app/" {{ policy = "write" }}')
 
     def run(program: Program, *arguments: str, secret: str) -> subprocess.CompletedProcess[str]:
-        return program.run(node.folder, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address, "CONSUL_HTTP_TOKEN": secret})
+        return program.run(node.directory, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address, "CONSUL_HTTP_TOKEN": secret})
 
     for program in (Program(["consul"]), node.program):
         assert {line.split()[0] for line in run(program, "members", secret=token.secret).stdout.split("\n")[1:-1]} == set(fleet.nodes)

@@ -89,16 +89,16 @@ def assert_guarded(node: Deployment) -> None:
 class Mixed(Fleet):
     """Servers with ``flags`` and an audit log, and a client agent without the ``acl`` block."""
 
-    def __init__(self, folder: Path, block: int, *flags: str, servers: int = 3, has_audit: bool = True) -> None:
-        super().__init__(folder, AGENTS, block=block, servers=servers, flags=[ENCRYPT], token=ROOT)
+    def __init__(self, directory: Path, block: int, *flags: str, servers: int = 3, has_audit: bool = True) -> None:
+        super().__init__(directory, AGENTS, block=block, servers=servers, flags=[ENCRYPT], token=ROOT)
         for server in self.servers:
-            audit = f'-hcl=audit {{ enabled = true sink "file" {{ path = "{folder}/{server.node}.audit" }} }}'
+            audit = f'-hcl=audit {{ enabled = true sink "file" {{ path = "{directory}/{server.node}.audit" }} }}'
             server.commands = {"agent": [*server.commands["agent"], *flags, *([audit] if has_audit else [])]}
         self.client = self.add_client("client")
 
     @property
     def audit(self) -> str:
-        return "".join(path.read_text() for path in self.folder.glob("*.audit"))
+        return "".join(path.read_text() for path in self.directory.glob("*.audit"))
 
     def recorded(self, verb: str, kind: str) -> list[str]:
         """The outcomes of these changes."""

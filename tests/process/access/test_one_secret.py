@@ -30,9 +30,9 @@ OWN, KEY, POLICIES = "/v1/agent/self", "/v1/kv/a", "/v1/acl/policies"
 
 @pytest.fixture(scope="module", params=[durable_agent, six_processes])
 def node(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
-    folder = tmp_path_factory.mktemp("one")
-    node: Deployment = request.param(folder)
-    file = configure(folder, SAME)
+    directory = tmp_path_factory.mktemp("one")
+    node: Deployment = request.param(directory)
+    file = configure(directory, SAME)
     node.commands = {name: [*command, f"-config-file={file}"] for name, command in node.commands.items()}
     node.api.act_for(SAME)
     try:
@@ -43,8 +43,8 @@ def node(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         node.stop()
 
 
-def configure(folder: Path, recovery: str) -> Path:
-    file = folder / "acl.hcl"
+def configure(directory: Path, recovery: str) -> Path:
+    file = directory / "acl.hcl"
     file.write_text(SETTINGS.format(SAME, recovery))
     return file
 
@@ -95,7 +95,7 @@ def test_a_token_that_becomes_the_recovery_token_keeps_its_rights_and_gains_only
         return [status(node, secret, path) for path in (OWN, KEY, POLICIES)]
 
     assert rights(first) == [REFUSED, 200, REFUSED]
-    configure(node.folder, first)
+    configure(node.directory, first)
     reload(node)
     eventually(lambda: rights(first) == [200, 200, REFUSED], 20, "the reload has set the token")
     assert ask(node, first, "/v1/catalog/nodes").json() == []

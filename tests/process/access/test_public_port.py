@@ -46,17 +46,17 @@ DENIED, UNAVAILABLE = grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAVAIL
 
 
 @contextmanager
-def unmentioned(folder: Path, *flags: str, is_split: bool = False) -> Iterator[Deployment]:
+def unmentioned(directory: Path, *flags: str, is_split: bool = False) -> Iterator[Deployment]:
     """A node whose settings do not name the gRPC port."""
     if is_split:
-        ports, commands = (six := six_processes(folder)).ports, dict(six.commands)
+        ports, commands = (six := six_processes(directory)).ports, dict(six.commands)
         six.stop()
         commands["gateway"] = [*(flag for flag in commands["gateway"] if not flag.startswith("-grpc-port")), f"-client={HERE}", *flags]
     else:
         ports = Ports.free(HERE)
         named = ports.flags("http", "dns", "server", "serf_lan", "serf_wan")
         commands = {"agent": ["agent", "-dev", f"-client={HERE}", *named, *flags]}
-    node = Deployment(folder, "solo", ports, commands, client_host=HERE)
+    node = Deployment(directory, "solo", ports, commands, client_host=HERE)
     try:
         for name in commands:
             node.start_one(name)
@@ -150,10 +150,10 @@ def test_a_listed_network_writes(tmp_path: Path) -> None:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """Three servers with audit logs, and a client agent."""
-    folder = tmp_path_factory.mktemp("public")
-    fleet = Fleet(folder, AGENTS, block=164, flags=[ACL], token=ROOT)
+    directory = tmp_path_factory.mktemp("public")
+    fleet = Fleet(directory, AGENTS, block=164, flags=[ACL], token=ROOT)
     for server in fleet.servers:
-        audit = f'-hcl=audit {{ enabled = true sink "file" {{ path = "{folder}/{server.node}-audit.json" }} }}'
+        audit = f'-hcl=audit {{ enabled = true sink "file" {{ path = "{directory}/{server.node}-audit.json" }} }}'
         server.commands = {"agent": [*server.commands["agent"], audit]}
     fleet.add_client("client")
     with fleet.running():
@@ -247,7 +247,9 @@ def test_a_client_agent_offers_the_catalog_with_the_callers_token_and_address(cl
         assert keys.PutKey(keys_pb2.PutKeyRequest(key=b"audited"), timeout=LIMIT_S, metadata=narrow).applied
 
     def lines() -> list[Any]:
-        return [json.loads(line) for file in cluster.folder.glob("*-audit*") for line in file.read_text().splitlines() if "audited" in line]
+        return [
+            json.loads(line) for file in cluster.directory.glob("*-audit*") for line in file.read_text().splitlines() if "audited" in line
+        ]
 
     request = eventually(lines, LIMIT_S, "the write is in an audit log")[-1]["payload"]["request"]
     assert request["remote_addr"].startswith("127.")

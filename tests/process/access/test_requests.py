@@ -190,7 +190,7 @@ def test_a_wrong_secret_does_not_use_the_bootstrap_up(tmp_path: Path) -> None:
         path = tmp_path / "secret"
         for content, argument, text in [("", path, "is empty"), (SECRET[:-1], path, "not a UUID"), ("", SECRET, "must be a file")]:
             path.write_text(content)
-            done = node.program.run(node.folder, "acl", "bootstrap", str(argument), env={"CONSUL_HTTP_ADDR": node.http_address})
+            done = node.program.run(node.directory, "acl", "bootstrap", str(argument), env={"CONSUL_HTTP_ADDR": node.http_address})
             assert (done.returncode != 0, text in done.stderr, SECRET[:-1] in done.stderr) == (True, True, False), done.stderr
         path.write_bytes(codecs.BOM_UTF8 + SECRET.encode() + b"\r\n")
         first = json.loads(node.cli("acl", "bootstrap", "-format=json", str(path)))
@@ -201,7 +201,7 @@ def test_a_wrong_secret_does_not_use_the_bootstrap_up(tmp_path: Path) -> None:
         for used in (SECRET, first["AccessorID"]):
             assert bootstrap(node, {"BootstrapSecret": used}).text == "Invalid Token: BootstrapSecret is already in use"
         second, program = str(uuid.uuid4()), this_rostra()
-        environment = {**program.environment_in(node.folder), "CONSUL_HTTP_ADDR": node.http_address}
+        environment = {**program.environment_in(node.directory), "CONSUL_HTTP_ADDR": node.http_address}
         command = [*program.command, "acl", "bootstrap", "-"]
         subprocess.run(command, input=f"{second}\r\n".encode("utf-16"), env=environment, capture_output=True, timeout=60, check=True)
         assert ask(node, second, "/v1/acl/tokens").status_code == 200
@@ -214,7 +214,7 @@ def test_the_command_says_that_an_old_agent_has_ignored_the_secret(tmp_path: Pat
     (tmp_path / "secret").write_text(SECRET)
     with running(node):
         arguments = ("acl", "bootstrap", "-format=json", str(tmp_path / "secret"))
-        done = prepared_rostra().run(node.folder, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address})
+        done = prepared_rostra().run(node.directory, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address})
         assert (done.returncode != 0, "too old" in done.stderr) == (True, True), done.stderr
         assert ask(node, json.loads(done.stdout)["SecretID"], "/v1/acl/tokens").status_code == 200
 

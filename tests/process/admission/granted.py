@@ -26,7 +26,7 @@ class SecureCluster:
     def __init__(self, site: Site, servers: int, client_host: str) -> None:
         self.site = site
         self.servers: Sequence[Machine] = [site.machine(f"server-{number + 1}") for number in range(servers)]
-        secrets = site.folder / "secrets"
+        secrets = site.directory / "secrets"
         self.servers[0].cli("init", *(f"-servers={each.host}:{site.admission_port}" for each in self.servers), str(secrets))
         site.token = _token_in(secrets / "admin.env")
         for server in self.servers:
@@ -43,7 +43,7 @@ class SecureCluster:
         """Runs ``rostra grant -program``. The settings name the first client."""
         name = name or program
         printed = self.client.cli("grant", name, "-program", program, f"-addr=http://{self.client.api.address}", *flags)
-        file = self.site.folder / "work" / f"{name}.env"
+        file = self.site.directory / "work" / f"{name}.env"
         token = _token_in(file)
         assert token not in printed
         return Grant(token, printed.split("\n\n", 2)[2].replace("TOKEN", token), file)
@@ -51,10 +51,10 @@ class SecureCluster:
 
 @contextmanager
 def secure_cluster(
-    folder: Path, *flags: str, servers: int = 1, client_host: str = "", ports: Ports | None = None
+    directory: Path, *flags: str, servers: int = 1, client_host: str = "", ports: Ports | None = None
 ) -> Iterator[SecureCluster]:
     """``flags`` are for every agent. The agents' logs are added to whatever goes wrong."""
-    with site_in(folder, *flags, ports=ports) as site:
+    with site_in(directory, *flags, ports=ports) as site:
         try:
             yield SecureCluster(site, servers, client_host)
         except BaseException as error:

@@ -17,9 +17,9 @@ SECRETS = "/v1/operator/secrets"
 
 
 def init(site: Site, name: str, *flags: str) -> Path:
-    done = site.program.run(site.folder, "init", *flags, str(site.folder / name))
+    done = site.program.run(site.directory, "init", *flags, str(site.directory / name))
     assert done.returncode == 0, done.stderr
-    return site.folder / name
+    return site.directory / name
 
 
 def token_in(secrets: Path) -> str:
@@ -35,9 +35,9 @@ def is_over(machine: Machine) -> bool:
     return all(found[each]["Step"] == found[each]["Steps"] and not found[each]["Waiting"] for each in ("GossipKey", "Authority"))
 
 
-def secrets_in(folder: Path) -> dict[str, tuple[bytes, ...]]:
+def secrets_in(directory: Path) -> dict[str, tuple[bytes, ...]]:
     """The forms in which a disk can have each secret of ``cluster.json``."""
-    file = json.loads((folder / "cluster.json").read_text())
+    file = json.loads((directory / "cluster.json").read_text())
     gossip_key, key_line = file["Heritage"]["GossipKeys"][0], file["Heritage"]["AuthorityKey"].splitlines()[2]
     tokens = {name: (secret.encode(),) for name, secret in file["Tokens"].items()}
     return {"gossip key": (gossip_key.encode(), base64.b64decode(gossip_key)), "key of the CA": (key_line.encode(),), **tokens}
@@ -46,7 +46,7 @@ def secrets_in(folder: Path) -> dict[str, tuple[bytes, ...]]:
 def found_on(disk: Path, secrets: dict[str, tuple[bytes, ...]]) -> set[str]:
     found = set()
     for file in disk.rglob("*"):
-        with suppress(OSError):  # a folder, a socket, or a file that was replaced meanwhile
+        with suppress(OSError):  # a directory, a socket, or a file that was replaced meanwhile
             data = file.read_bytes()
             found |= {name for name, forms in secrets.items() if any(form in data for form in forms)}
     return found

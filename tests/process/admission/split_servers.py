@@ -1,4 +1,4 @@
-"""Secure servers whose processes each have an address and a data folder."""
+"""Secure servers whose processes each have an address and a data directory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class SecureSplit:
     def __init__(self, site: Site, name: str) -> None:
         self.hosts = self.front, self.consensus, self.catalog = [site.machine(name) for _ in range(3)]
         self.port = free_port()
-        self.key = site.folder / f"{self.front.host}.key"
+        self.key = site.directory / f"{self.front.host}.key"
         self.key.write_text(self.front.cli("node", "key"))
         self.flags: tuple[str, ...] = ()
 
@@ -35,16 +35,16 @@ class SecureSplit:
 
 
 def init(site: Site, *catalogs: Machine) -> str:
-    """Writes the folder ``secrets``. Returns the flag for a copy of its cluster.json, which no rotation changes."""
+    """Writes the directory ``secrets``. Returns the flag for a copy of its cluster.json, which no rotation changes."""
     servers = ",".join(f"{each.host}:{site.admission_port}" for each in catalogs)
-    catalogs[0].cli("init", f"-servers={servers}", str(site.folder / "secrets"))
+    catalogs[0].cli("init", f"-servers={servers}", str(site.directory / "secrets"))
     load_token(site)
-    (site.folder / "first.json").write_bytes((site.folder / "secrets" / "cluster.json").read_bytes())
-    return f"-init-from={site.folder}/first.json"
+    (site.directory / "first.json").write_bytes((site.directory / "secrets" / "cluster.json").read_bytes())
+    return f"-init-from={site.directory}/first.json"
 
 
 def load_token(site: Site) -> None:
-    site.token = re.findall("TOKEN=(.*)", (site.folder / "secrets" / "admin.env").read_text())[0]
+    site.token = re.findall("TOKEN=(.*)", (site.directory / "secrets" / "admin.env").read_text())[0]
 
 
 def secrets_of(host: Machine) -> dict[str, object]:

@@ -13,7 +13,7 @@ FORWARDED, UNUSED = "127.0.33.200", "127.0.33.201"
 
 
 def check_exports(site: Site, server: Machine) -> None:
-    secrets, backup = site.folder / "secrets", site.folder / "last.snap"
+    secrets, backup = site.directory / "secrets", site.directory / "last.snap"
 
     def hosts_after(*command: str) -> list[str]:
         server.cli(*command, str(secrets))

@@ -25,7 +25,7 @@ def found_by(listed: Path, *machines: Machine) -> str:
 
 
 def moved(site: Site, old: Machine) -> Machine:
-    """The machine with its data folder, at a new address."""
+    """The machine with its data directory, at a new address."""
     old.kill()
     new = site.machine(old.name)
     old.data.rename(new.data)
@@ -53,7 +53,7 @@ def is_known(server: Machine, secret: str) -> bool:
 
 
 @pytest.mark.timeout(600)
-def test_equal_servers_form_one_cluster_and_keep_it_through_lost_folders_and_new_addresses(tmp_path: Path) -> None:
+def test_equal_servers_form_one_cluster_and_keep_it_through_lost_directories_and_new_addresses(tmp_path: Path) -> None:
     with site_in(tmp_path, "-retry-interval=1s") as site:
         secrets, listed = init(site, "secrets", "-datacenter=East"), tmp_path / "servers"
         site.token = token_in(secrets)
@@ -72,7 +72,7 @@ def test_equal_servers_form_one_cluster_and_keep_it_through_lost_folders_and_new
         client.cli("invite", "revoke", invitations[False])
         deleted = replace_first_token(site, client)
 
-        # All get new addresses. The one without a folder is first, and finds nobody.
+        # All get new addresses. The one without a directory is first, and finds nobody.
         one, two, three = (moved(site, each) for each in (one, two, three))
         two.destroy()
         found_by(listed, one, two, three)

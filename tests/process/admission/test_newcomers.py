@@ -21,9 +21,9 @@ from tests.support.waiting import eventually
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    folder = tmp_path_factory.mktemp("site")
-    with site_in(folder) as site:
-        site.first("first", f'-hcl=audit {{ enabled = true sink "file" {{ path = "{folder}/audit.json" }} }}')
+    directory = tmp_path_factory.mktemp("site")
+    with site_in(directory) as site:
+        site.first("first", f'-hcl=audit {{ enabled = true sink "file" {{ path = "{directory}/audit.json" }} }}')
         yield site
 
 
@@ -38,7 +38,7 @@ def changed(invitation: str, **fields: object) -> str:
 
 def audited(site: Site, node: str) -> list[tuple[str, str]]:
     """The token and the outcome of each admission of the node."""
-    lines = [json.loads(line)["payload"] for file in site.folder.glob("audit*.json") for line in file.read_text().splitlines()]
+    lines = [json.loads(line)["payload"] for file in site.directory.glob("audit*.json") for line in file.read_text().splitlines()]
     admissions = [each for each in lines if (change := each["request"]["changes"][0])["verb"] == "admit" and change["name"] == node]
     return [(each["auth"]["accessor_id"], each["response"]["outcome"]) for each in admissions]
 
@@ -71,7 +71,7 @@ def test_a_client_joins_once_works_with_its_token_and_is_removed(site: Site, fir
     invitation_id = made.stderr.split()[1]
     assert len(made.stdout.split()) == 1
 
-    # A file in the place of the gossip folder stops the first start after the cluster has counted the use.
+    # A file in the place of the gossip directory stops the first start after the cluster has counted the use.
     client = site.machine("client")
     client.data.mkdir()
     (client.data / "gossip").touch()

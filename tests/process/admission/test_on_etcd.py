@@ -50,7 +50,7 @@ def node_id(machine: Machine) -> str:
     return (machine.data / "node-id").read_text()
 
 
-def test_all_servers_lose_their_folders_after_both_secrets_were_changed_and_the_client_follows(site: Site) -> None:
+def test_all_servers_lose_their_directories_after_both_secrets_were_changed_and_the_client_follows(site: Site) -> None:
     secrets = init(site, "secrets")
     file = f"-init-from={secrets}/cluster.json"
     s1, s2 = site.machine("s1").start(file), site.machine("s2").start(file)
@@ -121,7 +121,7 @@ def test_the_log_refuses_other_secrets_and_a_name_in_use_and_an_invited_server_j
 
 
 def test_a_backup_begins_the_cluster_again_when_etcd_has_lost_the_log(site: Site, etcd: Etcd) -> None:
-    secrets, backup = init(site, "secrets"), site.folder / "saved.snap"
+    secrets, backup = init(site, "secrets"), site.directory / "saved.snap"
     file = f"-init-from={secrets}/cluster.json"
     from_backup = (f"-init-from={backup}", f"-backup-key-file={secrets}/backup.key")
     old, new = site.machine("s1").start(file), site.machine("s2")
@@ -147,12 +147,12 @@ def test_a_restore_of_etcd_does_not_bring_back_secrets_that_were_replaced(site: 
     secrets = init(site, "secrets")
     server = site.machine("s1").start(f"-init-from={secrets}/cluster.json")
     web = site.machine("web").start(f"-invite-file={secrets}/invite").serves()
-    etcd.save(site.folder / "etcd.db")
+    etcd.save(site.directory / "etcd.db")
     web.cli("rotate", "gossip-key")
     web.cli("rotate", "authority")
     present = secrets_of(web)
     server.kill()
-    etcd.restore(site.folder / "etcd.db")
+    etcd.restore(site.directory / "etcd.db")
     etcd.ctl("del", "/rostra/dc1/cluster")
     server.start().serves()
 

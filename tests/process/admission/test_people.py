@@ -22,9 +22,12 @@ OF_A_CLIENT = ("gateway", "dns", "local", "gossip")
 
 def on_laptop(site: Site, file: str, command: str) -> subprocess.CompletedProcess[str]:
     """The shell has settings for another cluster."""
-    environment = site.program.environment_in(site.folder / "a laptop") | {"CONSUL_HTTP_TOKEN_FILE": "/none", "CONSUL_TLS_SERVER_NAME": "x"}
+    environment = site.program.environment_in(site.directory / "a laptop") | {
+        "CONSUL_HTTP_TOKEN_FILE": "/none",
+        "CONSUL_TLS_SERVER_NAME": "x",
+    }
     environment["PATH"] = f"{Path(sys.executable).parent}:{environment['PATH']}"
-    script = f". {site.folder}/work/{file} && {command}"
+    script = f". {site.directory}/work/{file} && {command}"
     return subprocess.run(["sh", "-c", script], env=environment, capture_output=True, text=True, timeout=SOON_S, check=False)
 
 

@@ -39,8 +39,8 @@ WATCHES = {
 
 
 @contextmanager
-def cluster(folder: Path, *client_flags: str, server_program=None) -> Iterator[tuple[Site, Machine, Machine]]:
-    with site_in(folder) as site:
+def cluster(directory: Path, *client_flags: str, server_program=None) -> Iterator[tuple[Site, Machine, Machine]]:
+    with site_in(directory) as site:
         server, client = site.machine("server"), site.machine("client")
         site.program = server_program or site.program
         files = init(site, "secrets")
@@ -107,7 +107,7 @@ def test_a_watch_without_a_token_runs_its_handler_only_if_it_may_read_what_it_wa
     handlers.write(**WATCHES)
 
     def have_run() -> set[str]:
-        return {name for name in WATCHES if (handlers.folder / name).exists()}
+        return {name for name in WATCHES if (handlers.directory / name).exists()}
 
     with cluster(tmp_path, handlers.flag) as (site, server, client):
         offer(server, client, "web")

@@ -82,18 +82,18 @@ def test_init_from_restores_before_it_serves_or_saves_and_finishes_after_a_crash
         for number in range(40):  # enough parts for a crash between two of them
             keys = [{"KV": {"Verb": "set", "Key": f"k/{number}/{each}", "Value": "dg=="}} for each in range(64)]
             assert old.api.put("/v1/txn", keys).is_success
-        (folder := tmp_path / "saved").mkdir()
-        old.cli("snapshot", "save", str(folder / "last.snap"))
-        shutil.copy(folder / "last.snap", tmp_path / "again.snap")
-        old_token, (saved, keys_saved) = site.token, content(folder / "last.snap")
+        (directory := tmp_path / "saved").mkdir()
+        old.cli("snapshot", "save", str(directory / "last.snap"))
+        shutil.copy(directory / "last.snap", tmp_path / "again.snap")
+        old_token, (saved, keys_saved) = site.token, content(directory / "last.snap")
         old.destroy()
 
         new, old.name = old, "new"  # at the address that the client knows
-        new.start(f"-init-from={folder}")
+        new.start(f"-init-from={directory}")
         new.processes[-1].wait_for_line("restoring a backup", SOON_S)
         new.kill()
-        assert str(folder / "last.snap") in new.output
-        shutil.rmtree(folder)
+        assert str(directory / "last.snap") in new.output
+        shutil.rmtree(directory)
         site.token = new.admin_token
         new.start().api.act_for(site.token)
 

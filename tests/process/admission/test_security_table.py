@@ -49,10 +49,10 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 @pytest.fixture(scope="module")
 def server(site: Site) -> Machine:
-    secrets = site.folder / "secrets"
-    assert site.program.run(site.folder, "init", "-servers=127.0.33.1", str(secrets)).returncode == 0
+    secrets = site.directory / "secrets"
+    assert site.program.run(site.directory, "init", "-servers=127.0.33.1", str(secrets)).returncode == 0
     site.token = re.findall("CONSUL_HTTP_TOKEN=(.*)", (secrets / "admin.env").read_text())[0]
-    audit = f'-hcl=audit {{ enabled = true sink "file" {{ path = "{site.folder}/audit.json" }} }}'
+    audit = f'-hcl=audit {{ enabled = true sink "file" {{ path = "{site.directory}/audit.json" }} }}'
     server = site.machine("server").start(f"-init-from={secrets / 'cluster.json'}", "-bootstrap-expect=1", audit).serves()
     server.cli("kv", "put", "secret", VALUE)
     return server
@@ -129,7 +129,7 @@ def test_an_invitation_gives_a_free_name_until_it_is_revoked(site: Site, server:
 
 
 @row("a client's data directory")
-def test_a_clients_folder_gives_its_node_and_nothing_after_its_removal(site: Site, server: Machine, tmp_path: Path) -> None:
+def test_a_clients_directory_gives_its_node_and_nothing_after_its_removal(site: Site, server: Machine, tmp_path: Path) -> None:
     client = site.machine("client").start(f"-invite={server.invite()}").serves()
     own = json.loads((client.data / "admission" / "node.json").read_text())["token"]
     stolen, port = files_of(client, tmp_path / "stolen"), f"{server.host}:{site.ports.server}"
@@ -143,7 +143,7 @@ def test_a_clients_folder_gives_its_node_and_nothing_after_its_removal(site: Sit
 
 
 @row("a server's data directory")
-def test_a_servers_folder_gives_everything_until_the_authority_is_changed(site: Site, server: Machine, tmp_path: Path) -> None:
+def test_a_servers_directory_gives_everything_until_the_authority_is_changed(site: Site, server: Machine, tmp_path: Path) -> None:
     authority, _, _ = files_of(server, tmp_path / "stolen")
     stolen = KeyPair(authority.read_bytes(), (authority.parent / "authority-key.pem").read_bytes())
     forged = make_certificate(stolen, "server", datetime.now(UTC), 1, ["server.dc1.consul"])
@@ -158,7 +158,7 @@ def test_a_servers_folder_gives_everything_until_the_authority_is_changed(site: 
     server.cli("rotate", "authority")
     eventually(lambda: asks() == grpc.StatusCode.UNAVAILABLE.name, SOON_S)
 
-    # The folder also has the token of each honest server, and its public key is no secret.
+    # The directory also has the token of each honest server, and its public key is no secret.
     token, honest = json.loads((authority.parent / "node.json").read_text())["token"], files_of(server, tmp_path / "honest")[2].read_bytes()
 
     def fetches(shown: bytes, request: Callable[[Renew, bytes], Renew]) -> bool:
@@ -192,12 +192,12 @@ def test_a_sealed_backup_shows_nothing_without_its_key(site: Site, server: Machi
     server.cli("snapshot", "save", str(file))
     assert not tarfile.is_tarfile(file)
     assert server.run("snapshot", "inspect", str(file)).returncode == 1
-    server.cli("snapshot", "inspect", f"-key-file={site.folder / 'secrets' / 'backup.key'}", str(file))
+    server.cli("snapshot", "inspect", f"-key-file={site.directory / 'secrets' / 'backup.key'}", str(file))
 
 
 @row("an audit log")
 def test_the_audit_log_has_no_secret_and_no_value(site: Site, server: Machine) -> None:
     invitation = server.invite()
     server.cli("kv", "put", "last", VALUE)
-    log = eventually(lambda: '"last"' in (text := (site.folder / "audit.json").read_text()) and text, SOON_S)
+    log = eventually(lambda: '"last"' in (text := (site.directory / "audit.json").read_text()) and text, SOON_S)
     assert [each for each in (site.token, VALUE, invitation, *keyring(server), "PRIVATE KEY") if each in log] == []

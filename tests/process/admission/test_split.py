@@ -1,4 +1,4 @@
-"""Secure servers on several hosts: rotations, lost folders, backups and replacement."""
+"""Secure servers on several hosts: rotations, lost directories, backups and replacement."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def codes_at_role_doors(server, caller):
 
 
 @pytest.mark.timeout(600)
-def test_a_sole_server_outlives_rotations_lost_folders_and_the_loss_of_all_hosts(tmp_path):
+def test_a_sole_server_outlives_rotations_lost_directories_and_the_loss_of_all_hosts(tmp_path):
     with site_in(tmp_path) as site:
         server = SecureSplit(site, "s1")
         file = init(site, server.catalog)
@@ -101,7 +101,7 @@ def test_a_sole_server_outlives_rotations_lost_folders_and_the_loss_of_all_hosts
 
 
 @pytest.mark.timeout(600)
-def test_a_server_among_three_catches_up_returns_without_its_folders_and_is_replaced(tmp_path):
+def test_a_server_among_three_catches_up_returns_without_its_directories_and_is_replaced(tmp_path):
     with site_in(tmp_path, "-retry-interval=1s") as site:
         one, two, server = site.machine("s1"), site.machine("s2"), SecureSplit(site, "s3")
         join = f"-retry-join={one.host}"
@@ -146,7 +146,7 @@ def test_a_server_among_three_catches_up_returns_without_its_folders_and_is_repl
         assert len({json.loads((each.data / "admission" / "node.json").read_text())["token"] for each in new.hosts}) == 1
 
 
-def test_roles_that_share_a_folder_need_no_key_file_and_start_in_any_order(tmp_path):
+def test_roles_that_share_a_directory_need_no_key_file_and_start_in_any_order(tmp_path):
     with site_in(tmp_path) as site:
         server = site.machine("s1")
         file, door = init(site, server), f"{server.host}:{free_port()}"

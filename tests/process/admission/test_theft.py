@@ -47,9 +47,9 @@ def first_program(request: pytest.FixtureRequest) -> Program:
 
 
 def test_a_theft_and_then_a_total_loss(site: Site, first_program: Program) -> None:
-    secrets, stolen_files, place = (site.folder / name for name in ("secrets", "stolen-files", "backups"))
+    secrets, stolen_files, place = (site.directory / name for name in ("secrets", "stolen-files", "backups"))
     s1, s2, stolen, web, away, early, again = site.machines
-    made = first_program.run(site.folder, "init", "-servers", ",".join(site[name].host for name in SERVERS), str(secrets))
+    made = first_program.run(site.directory, "init", "-servers", ",".join(site[name].host for name in SERVERS), str(secrets))
     assert made.returncode == 0, made.stderr
     shutil.copytree(secrets, stolen_files)
     site.token = stolen_token = token_in(secrets)
@@ -108,7 +108,7 @@ def leads(server: Machine, desk: Machine) -> bool:
 
 @contextmanager
 def returning(machine: Machine, *flags: str) -> Iterator[None]:
-    """The machine asks for admission again and again, each time with a new name and a new data folder."""
+    """The machine asks for admission again and again, each time with a new name and a new data directory."""
     done = threading.Event()
 
     def attempts() -> None:

@@ -43,9 +43,9 @@ def engine(request: pytest.FixtureRequest, site: Site) -> Iterator[list[str]]:
     if request.param == "raft":
         yield ["-bootstrap-expect=3"]
         return
-    pki, address = Pki(site.folder), site.lan.own_address
+    pki, address = Pki(site.directory), site.lan.own_address
     files = Files(pki.ca_file, *pki.make("server", f"-additional-ipaddress={address}"))
-    etcd = Etcd(site.folder, 1, files=files)
+    etcd = Etcd(site.directory, 1, files=files)
     (member,) = etcd.members
     member.url = f"https://{address}:2379"
     block = f'etcd {{ ca_file = "{files.ca}" cert_file = "{files.cert}" key_file = "{files.key}" }}'
@@ -54,8 +54,8 @@ def engine(request: pytest.FixtureRequest, site: Site) -> Iterator[list[str]]:
 
 
 def init(site: Site) -> Path:
-    secrets = site.folder / "secrets"
-    made = prepared_rostra().run(site.folder, "init", "-servers", ",".join(site[name].host for name in OLD), str(secrets))
+    secrets = site.directory / "secrets"
+    made = prepared_rostra().run(site.directory, "init", "-servers", ",".join(site[name].host for name in OLD), str(secrets))
     assert made.returncode == 0, made.stderr
     site.token = token_in(secrets)
     site.environment = {"ROSTRA_BACKUP_KEY_FILE": str(secrets / "backup.key")}
@@ -132,7 +132,7 @@ def live_through_the_year(site: Site, invitation: str, server_flags: list[str]) 
         offer(agent.serves(), token["SecretID"])
     finds(web, web, away, stolen)
     desk.cli("kv", "put", "kept", "as it was")
-    backup = str(site.folder / "before.snap")
+    backup = str(site.directory / "before.snap")
     desk.cli("snapshot", "save", backup)
 
     with traffic(web, site.token) as answers:

@@ -27,7 +27,7 @@ class Cluster:
         self.site = site
         self.is_secure = mode == "secure"
         self.server = site.machine("server")
-        self.secrets = site.folder / "secrets"
+        self.secrets = site.directory / "secrets"
         self.key_flags = [f"-key-file={self.secrets}/backup.key"] if self.is_secure else []
         self.value = str(uuid.uuid4())
         if mode == "acls":
@@ -52,7 +52,7 @@ class Cluster:
         return machine
 
     def save(self, *flags):
-        file = self.site.folder / f"{uuid.uuid4()}.snap"
+        file = self.site.directory / f"{uuid.uuid4()}.snap"
         self.server.cli("snapshot", "save", *flags, str(file))
         return file
 
@@ -67,8 +67,8 @@ class Cluster:
 
 
 @contextmanager
-def cluster_in(folder, mode, *flags):
-    with site_in(folder, "-retry-interval=1s", "-serf-wan-port=-1", BRISK, *flags) as site:
+def cluster_in(directory, mode, *flags):
+    with site_in(directory, "-retry-interval=1s", "-serf-wan-port=-1", BRISK, *flags) as site:
         yield Cluster(site, mode)
 
 

@@ -27,7 +27,7 @@ def flags_of(etcd):
 
 
 def test_no_write_is_lost_when_etcd_is_rolled_back_and_then_emptied(cluster, etcd):
-    server, older = cluster.start(*flags_of(etcd)), cluster.site.folder / "etcd.db"
+    server, older = cluster.start(*flags_of(etcd)), cluster.site.directory / "etcd.db"
     etcd.save(older)
     cluster.value = "newer than the backup of etcd"
     server.cli("kv", "put", "kept", cluster.value)

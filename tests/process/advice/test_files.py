@@ -1,4 +1,4 @@
-"""Advice about single files. ``admission/test_data_folder.py`` damages each file of a secure cluster; here are the other cases."""
+"""Advice about single files. ``admission/test_data_directory.py`` damages each file of a secure cluster; here are the other cases."""
 
 import json
 import re
@@ -80,7 +80,7 @@ def test_servers_recover_from_a_corrupt_promise_and_a_corrupt_log(cluster):
 
 @NOT_SECURE
 def test_a_server_with_auto_encrypt_replaces_its_corrupt_client_ca(cluster):
-    pki = Pki(cluster.site.folder / "pki")
+    pki = Pki(cluster.site.directory / "pki")
     cluster.site.flags.append(f'-hcl=ca_file = "{pki.ca_file}" verify_outgoing = true verify_server_hostname = true')
     server = cluster.start(pki.block(more="verify_incoming = true"), "-hcl=auto_encrypt { allow_tls = true }")
     client = cluster.add("client", "-hcl=auto_encrypt { tls = true }")
@@ -100,7 +100,7 @@ def test_an_incomplete_admin_env_is_moved_away(secure):
 
 
 def test_commands_keep_the_secrets_of_another_cluster_and_use_an_empty_directory(secure):
-    server, other, empty = secure.start(), secure.site.folder / "other", secure.site.folder / "empty"
+    server, other, empty = secure.start(), secure.site.directory / "other", secure.site.directory / "empty"
     assert "choose an empty directory" in server.run("init", str(secure.secrets)).stderr
     server.cli("init", str(other))
     before = {file: file.read_bytes() for file in other.iterdir()}
@@ -155,7 +155,7 @@ def test_a_migrated_server_keeps_its_data_whichever_way_the_operator_decides(clu
 
     journal.write_text("clock: 7\n")  # Consul has run again
     assert f"To move from Consul again, move {own} away" in server.start().refusal()
-    aside = own.rename(cluster.site.folder / "aside")
+    aside = own.rename(cluster.site.directory / "aside")
     stop(server.start().serves())
     move_away(own)
     aside.rename(own)

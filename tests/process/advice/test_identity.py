@@ -164,7 +164,7 @@ def test_a_server_gets_a_node_key_and_then_another_one(secure):
     node = secure.add("node", as_server=True)
     secure.add("third", as_server=True)
     for name, advice in (("first.key", "remove the node and use an empty directory"), ("second.key", "remove the node and use empty")):
-        key = secure.site.folder / name
+        key = secure.site.directory / name
         key.write_text(server.cli("node", "key"))
         assert advice in stop(node).start(secure.bootstrap[0], f"-node-key-file={key}").refusal()
         eventually(lambda: server.cli("node", "remove", "node"), SOON_S)
@@ -185,7 +185,7 @@ def test_a_node_runs_without_local_and_gets_its_registrations_back_later(cluster
     (gossip,) = (each for each in server.processes if each.arguments[0] == "gossip")
     gossip.send(signal.SIGTERM)
     gossip.wait(SOON_S)
-    aside = cluster.site.folder / "aside"
+    aside = cluster.site.directory / "aside"
     aside.mkdir()
     for path in (server.data / "roles.json", *server.data.glob("local*")):
         path.rename(aside / path.name)

@@ -28,7 +28,7 @@ def scheduled_backup(cluster, directory):
 
 
 def test_an_empty_cluster_gets_the_lost_data_back_or_is_accepted(cluster):
-    backups = cluster.site.folder / "backups"
+    backups = cluster.site.directory / "backups"
     server = cluster.start(f"-backup-to={backups}")
     scheduled_backup(cluster, backups)
     server.destroy()
@@ -157,7 +157,7 @@ def test_a_new_cluster_with_the_advised_first_index_keeps_consuls_indexes(tmp_pa
 
 
 def test_an_encrypted_backup_is_restored_with_its_key(cluster):
-    key = cluster.site.folder / "own.key"
+    key = cluster.site.directory / "own.key"
     recipient = cluster.server.cli("snapshot", "keygen", str(key)).strip()
     server = cluster.start(f'-hcl=backup {{ seal_to = "{recipient}" }}')
     backup = cluster.save()

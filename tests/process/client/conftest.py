@@ -44,8 +44,8 @@ class Consul:
 
 @pytest.fixture(scope="module", params=KINDS)
 def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    folder = tmp_path_factory.mktemp(request.param)
-    server: Server = Consul() if request.param == "consul" else dev_agent(folder)
+    directory = tmp_path_factory.mktemp(request.param)
+    server: Server = Consul() if request.param == "consul" else dev_agent(directory)
     try:
         server.start()
         yield server

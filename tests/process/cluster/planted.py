@@ -1,4 +1,4 @@
-"""A build of rostra with faults that no code of rostra names. Each lasts while a file with its name lies in the working folder."""
+"""A build of rostra with faults that no code of rostra names. Each lasts while a file with its name lies in the working directory."""
 
 from __future__ import annotations
 

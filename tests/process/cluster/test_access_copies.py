@@ -24,10 +24,10 @@ RULES = 'key_prefix "" { policy = "read" }'
 @pytest.fixture(scope="module")
 def joined(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Fleet]]:
     """The server of dc1, and dc2."""
-    folder, primary = tmp_path_factory.mktemp("copies"), '-hcl=primary_datacenter = "dc1"'
-    one = Fleet(folder, AGENTS, block=90, servers=1, flags=[primary, f"-hcl={ACL % 'initial_management'}"])
+    directory, primary = tmp_path_factory.mktemp("copies"), '-hcl=primary_datacenter = "dc1"'
+    one = Fleet(directory, AGENTS, block=90, servers=1, flags=[primary, f"-hcl={ACL % 'initial_management'}"])
     flags = [primary, f"-hcl={ACL % 'replication'}", f"-retry-join-wan=127.0.90.1:{one.ports.serf_wan}", "-retry-interval-wan=1s"]
-    two = Fleet(folder, AGENTS, block=92, servers=3, datacenter="dc2", flags=flags)
+    two = Fleet(directory, AGENTS, block=92, servers=3, datacenter="dc2", flags=flags)
     try:
         one.start()
         two.start()

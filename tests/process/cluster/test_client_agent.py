@@ -37,12 +37,12 @@ TURNS = itertools.count()
 
 @pytest.fixture(scope="module", params=FORMS)
 def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
-    """Three servers, and the client ``c1`` that reads a folder of definitions and may run scripts. Use ``fleet``."""
-    folder = tmp_path_factory.mktemp("fleet")
-    (folder / "definitions").mkdir()
-    fleet = Fleet(folder, request.param, block=BLOCKS[request.param] + 30)
+    """Three servers, and the client ``c1`` that reads a directory of definitions and may run scripts. Use ``fleet``."""
+    directory = tmp_path_factory.mktemp("fleet")
+    (directory / "definitions").mkdir()
+    fleet = Fleet(directory, request.param, block=BLOCKS[request.param] + 30)
     settings = f'-hcl=check_update_interval = "{HELD_BACK_S}s"'
-    fleet.add_client("c1", f"-config-dir={folder / 'definitions'}", "-enable-script-checks", settings)
+    fleet.add_client("c1", f"-config-dir={directory / 'definitions'}", "-enable-script-checks", settings)
     with fleet.running():
         yield fleet
 
@@ -73,7 +73,7 @@ def web() -> Iterator[http.server.ThreadingHTTPServer]:
 
 
 def definitions(fleet: Fleet) -> Path:
-    return fleet.folder / "definitions"
+    return fleet.directory / "definitions"
 
 
 def everywhere(fleet: Fleet, services: set[str]) -> None:
@@ -104,14 +104,14 @@ def reload_by_signal(node: Node) -> None:
 
 
 def test_definitions_of_files_in_either_language_are_in_force_after_each_way_to_reload(fleet: Fleet, client: Node) -> None:
-    folder, server = definitions(fleet), fleet.followers()[0]
-    (folder / "one.hcl").write_text(
+    directory, server = definitions(fleet), fleet.followers()[0]
+    (directory / "one.hcl").write_text(
         'service { name = "web" port = 80 tags = ["v1"] check { id = "web-ttl" ttl = "10m" status = "passing" } }\n'
         'check { id = "disk" name = "disk" ttl = "10m" status = "warning" }\n'
     )
     many = {"services": [{"name": "api", "id": f"api-{number}", "port": 8080 + number} for number in range(2)],
             "checks": [{"id": "up", "name": "up", "args": ["true"], "interval": "1s"}]}  # fmt: skip
-    (folder / "many.json").write_text(json.dumps(many))
+    (directory / "many.json").write_text(json.dumps(many))
     client.consul("reload")
     everywhere(fleet, {"consul", "web", "api"})
     wanted = {"serfHealth": "passing", "web-ttl": "passing", "disk": "warning", "up": "passing"}
@@ -119,11 +119,11 @@ def test_definitions_of_files_in_either_language_are_in_force_after_each_way_to_
     name = f"{client.node}.node.dc1.consul."
     eventually(lambda: server.dig("web.service.consul", "SRV") == [f"1 1 80 {name}"], SOON_S, "DNS")
     eventually(lambda: server.dig("api.service.consul", "SRV") == [f"1 1 8080 {name}", f"1 1 8081 {name}"], SOON_S, "both instances")
-    (folder / "one.hcl").write_text('service { name = "web" port = 81 }')
+    (directory / "one.hcl").write_text('service { name = "web" port = 81 }')
     reload_by_signal(client)
     eventually(lambda: server.dig("web.service.consul", "SRV") == [f"1 1 81 {name}"], SOON_S, "SIGHUP")
     eventually(lambda: states(server, client) == {"serfHealth": "passing", "up": "passing"}, SOON_S, "its checks are gone")
-    (folder / "many.json").unlink()
+    (directory / "many.json").unlink()
     client.cli("reload")
     everywhere(fleet, {"consul", "web"})
 

@@ -39,8 +39,8 @@ def test_a_server_with_no_way_to_start_a_cluster_is_joined_later(tmp_path: Path)
 
 
 def test_changed_files_are_reloaded_and_the_log_goes_to_syslog(start_dev: Start, tmp_path: Path) -> None:
-    pki, folder = Pki(tmp_path / "pki"), tmp_path / "conf"
-    folder.mkdir()
+    pki, directory = Pki(tmp_path / "pki"), tmp_path / "conf"
+    directory.mkdir()
 
     def heard(text: str) -> str:
         while text not in (line := syslog.recv(1 << 16).decode()):
@@ -51,10 +51,10 @@ def test_changed_files_are_reloaded_and_the_log_goes_to_syslog(start_dev: Start,
         syslog.bind(str(tmp_path / "log"))
         syslog.settimeout(60.0)
         to_syslog = f'-hcl=enable_syslog = true syslog_facility = "LOCAL3" syslog_socket = "{tmp_path}/log" log_level = "info"'
-        node = start_dev("-auto-reload-config", f"-config-dir={folder}", pki.block("https"), to_syslog)
-        (folder / "web.hcl").write_text("service {")
+        node = start_dev("-auto-reload-config", f"-config-dir={directory}", pki.block("https"), to_syslog)
+        (directory / "web.hcl").write_text("service {")
         assert heard("configuration not reloaded").startswith("<155>rostra[")
-        (folder / "web.hcl").write_text('service { name = "web" socket_path = "/run/web.sock" }')
+        (directory / "web.hcl").write_text('service { name = "web" socket_path = "/run/web.sock" }')
         assert heard("configuration reloaded").startswith("<157>rostra[")
         assert node.api.get("/v1/agent/service/web").json()["SocketPath"] == "/run/web.sock"
         pki.renew("https")

@@ -34,7 +34,7 @@ MANAGES = {"Policies": [{"Name": "global-management"}]}
 
 
 @contextlib.contextmanager
-def joined(folder, *, form=AGENTS, on_etcd=False, older=()):
+def joined(directory, *, form=AGENTS, on_etcd=False, older=()):
     """``older`` names the nodes that run the released version."""
     if reason := reason_against():
         pytest.skip(reason)
@@ -45,8 +45,8 @@ def joined(folder, *, form=AGENTS, on_etcd=False, older=()):
     with Lan([*EAST, *WEST]).running() as lan, contextlib.ExitStack() as stack:
         engine = []
         if on_etcd:
-            etcd = Etcd(folder, 0)
-            etcd.members = [Member(folder / "e1", "e1", lan.own_address, None)]
+            etcd = Etcd(directory, 0)
+            etcd.members = [Member(directory / "e1", "e1", lan.own_address, None)]
             stack.callback(etcd.stop)
             etcd.start()
             engine = ["-consensus-engine=etcd", f"-etcd-endpoint={etcd.endpoints[0]}"]
@@ -55,9 +55,9 @@ def joined(folder, *, form=AGENTS, on_etcd=False, older=()):
             return SimpleNamespace(hosts={name: lan.hosts[name] for name in names})
 
         flags = [*SHARED, *engine, ACL % 'initial_management = "root"']
-        east = Fleet(folder, form, datacenter="east", lan=hosts(EAST), flags=flags)
+        east = Fleet(directory, form, datacenter="east", lan=hosts(EAST), flags=flags)
         flags = [*SHARED, ACL % f'replication = "{COPYING["SecretID"]}"']
-        west = Fleet(folder, AGENTS, servers=1, datacenter="west", lan=hosts(WEST), flags=flags)
+        west = Fleet(directory, AGENTS, servers=1, datacenter="west", lan=hosts(WEST), flags=flags)
         west.add_client("c1")
         agent = west.servers[0].commands["agent"]
         agent += [f"-retry-join-wan={east.servers[0].address}:{east.ports.serf_wan}", "-retry-interval-wan=1s"]

@@ -21,10 +21,10 @@ acl { enabled = true  default_policy = "deny"  enable_token_replication = true  
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory):
     """A server and a client in dc1, and a server in dc2."""
-    folder, flags = tmp_path_factory.mktemp("outage"), ("-retry-interval-wan=1s", f"-encrypt={FIRST}")
-    one = Fleet(folder, AGENTS, block=78, servers=1, flags=[*flags, ACL % "initial_management"])
+    directory, flags = tmp_path_factory.mktemp("outage"), ("-retry-interval-wan=1s", f"-encrypt={FIRST}")
+    one = Fleet(directory, AGENTS, block=78, servers=1, flags=[*flags, ACL % "initial_management"])
     join = f"-retry-join-wan={one.servers[0].address}:{one.ports.serf_wan}"
-    two = Fleet(folder, AGENTS, block=79, servers=1, datacenter="dc2", flags=[*flags, join, ACL % "replication"])
+    two = Fleet(directory, AGENTS, block=79, servers=1, datacenter="dc2", flags=[*flags, join, ACL % "replication"])
     client = one.add_client("c1")
     with one.running(), two.running():
         eventually(lambda: client.api.get("/v1/catalog/nodes?dc=dc2").status_code == 200, SOON_S, "dc2 responds")

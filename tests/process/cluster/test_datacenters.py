@@ -32,9 +32,9 @@ BLOCKS = {form: 70 + 4 * number for number, form in enumerate(FORMS)}
 @pytest.fixture(scope="module", params=FORMS)
 def joined(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Fleet, Fleet]]:
     """A server and a client in dc1, a server in dc2."""
-    folder, block = tmp_path_factory.mktemp("datacenters"), BLOCKS[request.param]
-    one = Fleet(folder, request.param, block=block, servers=1)
-    two = Fleet(folder, request.param, block=block + 2, servers=1, datacenter="dc2")
+    directory, block = tmp_path_factory.mktemp("datacenters"), BLOCKS[request.param]
+    one = Fleet(directory, request.param, block=block, servers=1)
+    two = Fleet(directory, request.param, block=block + 2, servers=1, datacenter="dc2")
     one.add_client("c1")
     try:
         one.start()

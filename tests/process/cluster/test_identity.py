@@ -1,4 +1,4 @@
-"""A node is its ID: second machines with its name or its data folder change nothing, and the node itself may be renamed and moved."""
+"""A node is its ID: second machines with its name or its data directory change nothing, and the node itself may be renamed and moved."""
 
 from __future__ import annotations
 
@@ -29,20 +29,20 @@ SECOND = {"web": 99, "cache": 6379}
 class Machines:
     """Agents on addresses of their own. The server is at the first."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.ports = Ports.free(f"{BLOCK}.1")
         self.started: list[Node] = []
 
     def start(
         self, name: str, number: int, disk: str, services: dict[str, int], *, server: bool = False, version: str = "", via: int = 1
     ) -> Node:
-        address, folder = f"{BLOCK}.{number}", self.folder / f"run-{len(self.started)}"
-        folder.mkdir()
+        address, directory = f"{BLOCK}.{number}", self.directory / f"run-{len(self.started)}"
+        directory.mkdir()
         flags = [*QUICK, BRISK, *(f'-hcl=service {{ name = "{each}" port = {port} }}' for each, port in services.items())]
         join = [] if server and via == 1 else ["-retry-interval=1s", f"-retry-join={BLOCK}.{via}:{self.ports.serf_lan}"]
-        recipe = Recipe(name, address, address, address, self.ports, self.folder / disk, flags, join, server, int(not join))
-        node = Node(folder, recipe, recipe.agent())
+        recipe = Recipe(name, address, address, address, self.ports, self.directory / disk, flags, join, server, int(not join))
+        node = Node(directory, recipe, recipe.agent())
         if version:
             node.program = previous.prepared_version(version)
         self.started.append(node)
@@ -91,7 +91,7 @@ def test_second_machines_change_nothing_until_the_first_has_left(machines: Machi
     until_only(server, first, FIRST)
     before = server.api.get("/v1/catalog/node/web1").json()
 
-    shutil.copytree(machines.folder / "first", machines.folder / "copy", ignore=shutil.ignore_patterns("*.sock"))
+    shutil.copytree(machines.directory / "first", machines.directory / "copy", ignore=shutil.ignore_patterns("*.sock"))
     seconds = [machines.start("web1", 3, "empty", SECOND), machines.start("web1", 4, "copy", SECOND)]
     other_case = machines.start("WEB1", 5, "case", SECOND)
     for second in (*seconds, other_case):
@@ -115,7 +115,7 @@ def test_a_server_that_hears_of_a_copy_first_lists_the_original(machines: Machin
     server = machines.start("s1", 1, "s1", {}, server=True)
     first = machines.start("web1", 2, "first", FIRST)
     until_only(server, first, FIRST)
-    shutil.copytree(machines.folder / "first", machines.folder / "copy", ignore=shutil.ignore_patterns("*.sock"))
+    shutil.copytree(machines.directory / "first", machines.directory / "copy", ignore=shutil.ignore_patterns("*.sock"))
     copy = machines.start("web1", 4, "copy", SECOND)
     until_refused(copy)
     late = machines.start("s2", 3, "s2", {}, server=True, via=4)

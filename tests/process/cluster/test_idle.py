@@ -48,7 +48,7 @@ def simulator(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 @pytest.fixture
 def recorded(tmp_path: Path, simulator: Any) -> Iterator[tuple[Fleet, Recorder, Path]]:
-    """A server, its recorder, and the folder of the certificates. All have the token of the first simulated agent."""
+    """A server, its recorder, and the directory of the certificates. All have the token of the first simulated agent."""
     pki, token = Pki(tmp_path / "pki"), simulator.data.token(0)
     acl = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{token}" default = "{token}" }} }}'
     tls = pki.block("internal_rpc", more="verify_incoming = true verify_outgoing = true verify_server_hostname = true")

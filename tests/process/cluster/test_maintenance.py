@@ -33,8 +33,8 @@ SOON_S = 60.0
 class Cluster:
     """Two servers, so that one of them passes the order on."""
 
-    def __init__(self, folder: Path, servers: Site, stack: ExitStack) -> None:
-        self.folder, self.servers, self.stack = folder, servers, stack
+    def __init__(self, directory: Path, servers: Site, stack: ExitStack) -> None:
+        self.directory, self.servers, self.stack = directory, servers, stack
         self.first = servers.machines[0]
 
     def start(self, roles: str, node: str, host: str, *flags: str, program: Program | None = None) -> Running:
@@ -43,14 +43,14 @@ class Cluster:
         if "gossip" in roles:
             flags += (f"-node={node}", f"-bind={host}", f"-client={host}", f"-retry-join={self.first.host}:{ports.serf_lan}")
             flags += tuple(ports.flags("serf_lan", "http", "grpc"))
-        arguments = ["agent", f"-roles={roles}", f"-data-dir={self.folder / node}", f"-hcl={ACL.format(tokens)}", *flags]
-        running = Running(program or prepared_rostra(), self.folder / node, arguments)
+        arguments = ["agent", f"-roles={roles}", f"-data-dir={self.directory / node}", f"-hcl={ACL.format(tokens)}", *flags]
+        running = Running(program or prepared_rostra(), self.directory / node, arguments)
         self.stack.callback(lambda: print(running.output))
         self.stack.callback(running.kill)
         return running
 
     def maint(self, address: str, *flags: str, secret: str = OPERATOR) -> str:
-        done = prepared_rostra().run(self.folder, "maint", f"-http-addr={address}", f"-token={secret}", *flags)
+        done = prepared_rostra().run(self.directory, "maint", f"-http-addr={address}", f"-token={secret}", *flags)
         return done.stdout + done.stderr
 
     def says(self, text: str, address: str, *flags: str, secret: str = OPERATOR) -> None:
@@ -94,7 +94,7 @@ def create(server: Machine, kind: str, path: str, body: dict[str, Any]) -> None:
 
 
 def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> None:
-    host, data, (first, second) = "127.0.34.50", cluster.folder / "far", cluster.servers.machines
+    host, data, (first, second) = "127.0.34.50", cluster.directory / "far", cluster.servers.machines
 
     def is_named() -> bool:
         """The caller stays unnamed if the agent or the leader stalls, so each attempt makes a new change."""
@@ -125,12 +125,12 @@ def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> Non
     cluster.says("disabled", far, "-node=far", "-disable", "-service=web/1")
     cluster.has("far")
 
-    lines = prepared_rostra().run(cluster.folder, "changes", f"-http-addr={second.http}", f"-token={MANAGEMENT}", "-node=far").stdout
+    lines = prepared_rostra().run(cluster.directory, "changes", f"-http-addr={second.http}", f"-token={MANAGEMENT}", "-node=far").stdout
     assert "[by the leader]" in lines
     assert f'[by the agent, with token {uuid.UUID(int=101, version=4)} "t1"]' in lines
 
     def audited() -> set[tuple[str, str]]:
-        text = "".join(path.read_text() for path in cluster.folder.glob("audit*.json"))
+        text = "".join(path.read_text() for path in cluster.directory.glob("audit*.json"))
         payloads = [json.loads(line)["payload"] for line in text.splitlines() if '"kind":"maintenance"' in line]
         assert all(each["request"]["remote_addr"].startswith("127.") for each in payloads)
         return {(each["request"]["changes"][0]["verb"], each["response"]["outcome"]) for each in payloads}

@@ -332,7 +332,7 @@ def _healthy(node: Node) -> Any:
 
 @AS_AGENTS
 def test_a_clone_of_a_living_node_takes_nothing_from_it(fleet: Fleet, client: Node) -> None:
-    """A machine image with a data folder in it, started under another name: the ID is the first one's, whoever leads."""
+    """A machine image with a data directory in it, started under another name: the ID is the first one's, whoever leads."""
     client.kill()
     clone = fleet.add_client("clone")
     assert client.data is not None

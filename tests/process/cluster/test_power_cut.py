@@ -54,7 +54,7 @@ def test_after_a_power_cut_the_dead_are_critical_and_replaceable_and_the_living_
 
         # The worst case: no gossip remembers a peer, and the client, of the released version, has no address to join.
         for node in (first, second, living):
-            shutil.rmtree(node.folder / "data" / "gossip")
+            shutil.rmtree(node.directory / "data" / "gossip")
         living.commands = {"agent": [each for each in living.commands["agent"] if not each.startswith("-retry-join")]}
         with contextlib.suppress(NoHistory):
             living.program = prepared_version(commit_of("0.2.0"))

@@ -79,8 +79,8 @@ class Scene:
 
 
 @contextmanager
-def scene_in(folder: Path, form: str, *flags: str, prepare: Callable[[Node], None] = lambda client: None) -> Iterator[Scene]:
-    fleet = Fleet(folder, form, block=BLOCK, servers=1, flags=[ACL], token=ROOT)
+def scene_in(directory: Path, form: str, *flags: str, prepare: Callable[[Node], None] = lambda client: None) -> Iterator[Scene]:
+    fleet = Fleet(directory, form, block=BLOCK, servers=1, flags=[ACL], token=ROOT)
     server = fleet.servers[0]
     server.commands = {name: [*command, *flags] for name, command in server.commands.items()}
     fleet.form = AGENTS
@@ -94,10 +94,10 @@ def scene_in(folder: Path, form: str, *flags: str, prepare: Callable[[Node], Non
             raise
 
 
-def copy_log(server: Node, folder: Path) -> Callable[[str], None]:
+def copy_log(server: Node, directory: Path) -> Callable[[str], None]:
     """Copies the log. Returns a function that puts the copy back, while the process with this name is down."""
     assert server.data is not None
-    log, copy = server.data / "consensus", folder / "copy"
+    log, copy = server.data / "consensus", directory / "copy"
     server.hang()
     shutil.copytree(log, copy)
     server.go_on()

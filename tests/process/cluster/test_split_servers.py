@@ -1,4 +1,4 @@
-"""Servers whose gossip, consensus and catalog each have an address and a folder of their own."""
+"""Servers whose gossip, consensus and catalog each have an address and a directory of their own."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def test_three_split_servers_serve_a_client_and_another_datacenter_while_any_hos
     addresses = sorted(each.server_address for each in servers)
     eventually(lambda: peers(client) == addresses, SOON_S, "gossip has told the client the host of each consensus")
     wait_until_well(first)
-    assert f"the log in {first.folders['consensus']} on " in verdicts(first)["disk"]["text"]
+    assert f"the log in {first.directories['consensus']} on " in verdicts(first)["disk"]["text"]
 
     far = site.agent("far", "-server", "-bootstrap", "-datacenter=dc2", f"-retry-join-wan={first.address}:{first.ports.serf_wan}")
     far.start(SOON_S)
@@ -126,7 +126,7 @@ def test_gossip_remembers_the_host_until_the_server_is_whole_again(site):
 
     server.kill()
     server.running.clear()
-    shutil.move(server.folders["consensus"] / "consensus", server.data)
+    shutil.move(server.directories["consensus"] / "consensus", server.data)
     own = [f"-data-dir={server.data}", f"-bind={server.address}", f"-client={server.address}"]
     server.commands = {"gossip": ["agent", "-server", *own, *server.shared]}
     server.start(SOON_S)
@@ -142,23 +142,23 @@ def test_processes_start_while_gossip_is_down_and_follow_it_when_it_is_back(site
     client = site.agent("c1", join(server), commands=("gossip", "local", "dns", "gateway"))
     client.start(SOON_S)
     stored = {client.data / "dns.identity": "rpc_host", client.data / "gateway.identity": "rpc_host"}
-    stored[server.folders["consensus"] / "consensus.identity"] = '"has_log":true'
+    stored[server.directories["consensus"] / "consensus.identity"] = '"has_log":true'
     eventually(lambda: all(text in file.read_text() for file, text in stored.items()), SOON_S, "the processes know their node")
     client.kill()
     server.kill()
 
     ports, doors = Ports.free(), server.doors
     flags = [f"-gossip={doors['gossip']}", f"-local={doors['gossip']}", f"-catalog={doors['catalog']}", *ports.flags()]
-    without_folder = site.keep(Deployment(tmp_path / "bare", "s1", ports, {"gateway": ["gateway", *flags]}))
-    for node, name in ((server, "consensus"), (server, "catalog"), (client, "dns"), (client, "gateway"), (without_folder, "gateway")):
+    without_directory = site.keep(Deployment(tmp_path / "bare", "s1", ports, {"gateway": ["gateway", *flags]}))
+    for node, name in ((server, "consensus"), (server, "catalog"), (client, "dns"), (client, "gateway"), (without_directory, "gateway")):
         node.start_one(name)
     write_and_read(client, "without-gossip")
-    write_and_read(without_folder, "without-a-folder")
+    write_and_read(without_directory, "without-a-folder")
     eventually(lambda: client.dns.addresses("s1.node.consul") == [server.address], SOON_S, "DNS answers")
 
     server.start(SOON_S)
-    eventually(lambda: without_folder.api.get("/v1/console/status").json()["node"] == "s1", SOON_S)
-    without_folder.assert_alive()
+    eventually(lambda: without_directory.api.get("/v1/console/status").json()["node"] == "s1", SOON_S)
+    without_directory.assert_alive()
     assert "starts again" not in server.output
 
 

@@ -63,7 +63,7 @@ def fail(node: Node, service: str) -> None:
 
 
 def plant(node: Node, fault: str) -> Path:
-    (file := node.folder / "work" / fault).touch()
+    (file := node.directory / "work" / fault).touch()
     return file
 
 

@@ -21,14 +21,14 @@ ON_ETCD: Final = pytest.mark.interop("etcd", "etcdctl")
 
 
 @contextmanager
-def on(engine: str, folder: Path, seed: int, count: int = 3, flags: Sequence[str] = (), **where: Any) -> Iterator[tuple[Site, Chaos]]:
+def on(engine: str, directory: Path, seed: int, count: int = 3, flags: Sequence[str] = (), **where: Any) -> Iterator[tuple[Site, Chaos]]:
     """Servers that have not started yet, and what will happen to them. ``engine``: where their log is."""
     if engine == "raft":
-        servers = servers_in(folder, count, flags, **where)
+        servers = servers_in(directory, count, flags, **where)
         yield servers, Chaos(servers, seed)
     else:
-        with started(Etcd(folder)) as etcd:
-            servers = on_etcd(folder, etcd, flags, count)
+        with started(Etcd(directory)) as etcd:
+            servers = on_etcd(directory, etcd, flags, count)
             yield servers, Chaos(servers, seed, etcd)
 
 

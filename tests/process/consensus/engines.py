@@ -49,17 +49,17 @@ class Seen:
 
 
 class Server:
-    """One of them. Its process comes and goes; its folder and address stay."""
+    """One of them. Its process comes and goes; its directory and address stay."""
 
-    def __init__(self, number: int, folder: Path, addresses: Sequence[str], flags: Sequence[str]) -> None:
+    def __init__(self, number: int, directory: Path, addresses: Sequence[str], flags: Sequence[str]) -> None:
         self.name = f"n{number}"
         self.address = addresses[number - 1]
-        self._folder = folder
-        self._arguments = [str(number), str(folder / "log"), str(len(addresses)), *addresses, *flags]
+        self._directory = directory
+        self._arguments = [str(number), str(directory / "log"), str(len(addresses)), *addresses, *flags]
         self.process: Running | None = None
 
     def start(self) -> None:
-        self.process = Running(PROGRAM, self._folder, self._arguments)
+        self.process = Running(PROGRAM, self._directory, self._arguments)
 
     def kill(self) -> None:
         assert self.process is not None
@@ -110,10 +110,10 @@ async def follow(stream: AttachStream, up_to: int) -> Seen:
 class Cluster:
     """All of them."""
 
-    def __init__(self, folder: Path, flags: Sequence[str]) -> None:
+    def __init__(self, directory: Path, flags: Sequence[str]) -> None:
         hosts = [f"{NETWORK}.{number}" for number in (1, 2, 3)]
         addresses = [f"{host}:{free_port(host)}" for host in hosts]
-        self.servers = [Server(number, folder / f"n{number}", addresses, flags) for number in (1, 2, 3)]
+        self.servers = [Server(number, directory / f"n{number}", addresses, flags) for number in (1, 2, 3)]
 
     def start(self) -> None:
         for server in self.servers:
@@ -149,15 +149,15 @@ class Cluster:
 
 
 @contextmanager
-def running(engine: str, folder: Path, etcd_flags: Sequence[str] = ()) -> Iterator[Cluster]:
+def running(engine: str, directory: Path, etcd_flags: Sequence[str] = ()) -> Iterator[Cluster]:
     """A cluster on that engine."""
     with ExitStack() as stack:
         flags: list[str] = []
         if engine == "etcd":
             from ..harness.etcd import Etcd, started
 
-            flags = [f"-etcd={endpoint}" for endpoint in stack.enter_context(started(Etcd(folder / "etcd", flags=etcd_flags))).endpoints]
-        cluster = Cluster(folder, flags)
+            flags = [f"-etcd={endpoint}" for endpoint in stack.enter_context(started(Etcd(directory / "etcd", flags=etcd_flags))).endpoints]
+        cluster = Cluster(directory, flags)
         stack.callback(cluster.stop)
         cluster.start()
         yield cluster

@@ -27,11 +27,11 @@ GENERATE: Final = (
 START: Final = "import sys; from rostra.cli.main import main; sys.exit(main())"
 
 
-def build(folder: Path) -> Program:
+def build(directory: Path) -> Program:
     """Copies the sources and adds both: to the contract, with their level, and what they do (``note``: a node of that name appears)."""
     roots = []
     for entry in dict.fromkeys(Path(each).resolve() for each in rostra.__path__):
-        root = folder / entry.parent.name
+        root = directory / entry.parent.name
         shutil.copytree(entry, root / "rostra", dirs_exist_ok=True)  # with the compiled code, which saves seconds
         roots.append(root)
     proto = next(root for root in roots if (root / "rostra" / "v1").is_dir()) / "rostra/v1"

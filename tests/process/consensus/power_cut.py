@@ -1,4 +1,5 @@
-"""A disk that loses power: the writes and syncs that a process made in one folder, as ``strace`` saw them, and what a cut leaves of them.
+"""A disk that loses power: the writes and syncs that a process made in one directory, as ``strace`` saw them, and what a cut leaves of
+them.
 
 On disk for good is what was followed by an fdatasync of its file, and what went through a descriptor opened with O_DSYNC. Of anything else
 a cut keeps any part, in sectors, in any combination; and so of the last write, which had not returned yet.
@@ -45,14 +46,14 @@ class Said:
 Step = Written | Synced | Said
 
 
-def record(command: Sequence[str], folder: Path, trace: Path) -> list[Step]:
+def record(command: Sequence[str], directory: Path, trace: Path) -> list[Step]:
     """Runs the command to its end under strace."""
     subprocess.run(["strace", "-qq", "-xx", "-s", "100000000", "-e", f"trace={CALLS}", "-o", trace, *command], check=True, timeout=100)
-    return list(_steps(trace.read_text(), folder))
+    return list(_steps(trace.read_text(), directory))
 
 
-def _steps(trace: str, folder: Path) -> Iterator[Step]:
-    descriptors: dict[int, tuple[str, bool]] = {}  # the files of the folder, and whether they were opened with O_DSYNC
+def _steps(trace: str, directory: Path) -> Iterator[Step]:
+    descriptors: dict[int, tuple[str, bool]] = {}  # the files of the directory, and whether they were opened with O_DSYNC
     positions: dict[int, int] = {}
     for line in trace.splitlines():
         call, _, rest = line.partition("(")
@@ -63,7 +64,7 @@ def _steps(trace: str, folder: Path) -> Iterator[Step]:
         numbers = re.sub(r'"[^"]*"', "", rest).split(")")[0].split(",")
         if call == "openat":
             descriptors.pop(result, None)
-            if strings and (path := Path(os.fsdecode(strings[0]))).parent == folder:
+            if strings and (path := Path(os.fsdecode(strings[0]))).parent == directory:
                 descriptors[result] = path.name, "O_DSYNC" in rest
             continue
         descriptor = int(numbers[0])

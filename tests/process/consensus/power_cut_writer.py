@@ -1,4 +1,4 @@
-"""The process whose writes are cut: performs ``WRITES`` on a store in the folder named, and says after each that it is done."""
+"""The process whose writes are cut: performs ``WRITES`` on a store in the directory named, and says after each that it is done."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def make_writes(seed: int, count: int) -> list[Write]:
 
 
 def main() -> None:
-    folder, seed, count = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
-    store = DiskStore(folder, journal_bytes=JOURNAL_BYTES)
+    directory, seed, count = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
+    store = DiskStore(directory, journal_bytes=JOURNAL_BYTES)
     store.recover()
     os.write(1, b"done 0\n")
     for write in make_writes(seed, count):

@@ -39,15 +39,15 @@ def may_mount() -> bool:
 
 
 @contextmanager
-def server(folder: Path, before: list[str]) -> Iterator[tuple[Running, Api]]:
+def server(directory: Path, before: list[str]) -> Iterator[tuple[Running, Api]]:
     """A server that is alone, started by the command ``before``."""
     ports = Ports.free(HOST)
     ours = this_rostra()
     program = Program([*before, *ours.command], ours.environment)
     flags = [*ports.flags("http", "server", "serf_lan"), "-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1"]
-    command = ["agent", "-server", "-bootstrap", f"-data-dir={folder / 'disk' / 'data'}", f"-bind={HOST}", f"-client={HOST}", *flags]
-    (folder / "disk").mkdir()
-    running = Running(program, folder, [*command, STABLE_LEADER])
+    command = ["agent", "-server", "-bootstrap", f"-data-dir={directory / 'disk' / 'data'}", f"-bind={HOST}", f"-client={HOST}", *flags]
+    (directory / "disk").mkdir()
+    running = Running(program, directory, [*command, STABLE_LEADER])
     api = Api(f"{HOST}:{ports.http}")
     try:
         eventually(lambda: api.get("/v1/status/leader", within_s=1.0).json(), 40, "a leader")

@@ -42,9 +42,9 @@ def client(servers: Site, tmp_path: Path) -> Iterator[str]:
         running.kill()
 
 
-def operate(folder: Path, address: str, *words: str) -> str:
+def operate(directory: Path, address: str, *words: str) -> str:
     """The output of ``rostra operator raft …``, which must succeed."""
-    done = prepared_rostra().run(folder, "operator", "raft", *words, env={"CONSUL_HTTP_ADDR": address})
+    done = prepared_rostra().run(directory, "operator", "raft", *words, env={"CONSUL_HTTP_ADDR": address})
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -55,8 +55,8 @@ def states(listed: str) -> dict[str, tuple[str, str]]:
     return {row[0]: (row[3], row[4]) for row in rows}
 
 
-def wait_for_states(folder: Path, address: str, expected: dict[str, tuple[str, str]]) -> None:
-    eventually(lambda: states(operate(folder, address, "list-peers")) == expected, 30, f"{expected} listed by {address}")
+def wait_for_states(directory: Path, address: str, expected: dict[str, tuple[str, str]]) -> None:
+    eventually(lambda: states(operate(directory, address, "list-peers")) == expected, 30, f"{expected} listed by {address}")
 
 
 def status_of(server: Machine, other: Machine) -> int:
@@ -113,9 +113,9 @@ def test_the_survivor_of_a_lost_quorum_goes_on_with_peers_json_and_all_it_has(se
         server.kill()
     for server in lost:
         shutil.rmtree(server.data)
-    folder = survivor.data / "raft"  # where Consul has it
-    folder.mkdir()
-    file = folder / "peers.json"
+    directory = survivor.data / "raft"  # where Consul has it
+    directory.mkdir()
+    file = directory / "peers.json"
 
     file.write_text(json.dumps([{"id": own, "address": "127.0.0.1:1", "voter": True}]))
     survivor.start()

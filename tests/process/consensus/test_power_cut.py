@@ -32,9 +32,9 @@ SEED, WRITES, CUTS = 4, 60, 300
 
 @pytest.fixture(scope="module")
 def steps(tmp_path_factory: pytest.TempPathFactory) -> list[Step]:
-    folder = tmp_path_factory.mktemp("written")
-    command = [sys.executable, power_cut_writer.__file__, str(folder / "store"), str(SEED), str(WRITES)]
-    return record(command, folder / "store", folder / "trace")
+    directory = tmp_path_factory.mktemp("written")
+    command = [sys.executable, power_cut_writer.__file__, str(directory / "store"), str(SEED), str(WRITES)]
+    return record(command, directory / "store", directory / "trace")
 
 
 def expected(writes: Sequence[Write]) -> MemoryStore:
@@ -43,16 +43,16 @@ def expected(writes: Sequence[Write]) -> MemoryStore:
     return model
 
 
-def is_as_promised(image: Mapping[str, bytes], done: int, folder: Path, *, is_careless: bool = False) -> bool:
+def is_as_promised(image: Mapping[str, bytes], done: int, directory: Path, *, is_careless: bool = False) -> bool:
     """Whether a server that starts on it finds exactly the first ``done`` writes, or one more."""
-    folder.mkdir(mode=0o700)
+    directory.mkdir(mode=0o700)
     for name, content in image.items():
-        (folder / name).write_bytes(content)
+        (directory / name).write_bytes(content)
     writes = power_cut_writer.make_writes(SEED, WRITES)
     try:
         if is_careless:
-            StoreCheck(folder).before_start()  # such a file can end whoever reads it
-        store = DiskStore(folder, journal_bytes=power_cut_writer.JOURNAL_BYTES)
+            StoreCheck(directory).before_start()  # such a file can end whoever reads it
+        store = DiskStore(directory, journal_bytes=power_cut_writer.JOURNAL_BYTES)
     except RostraError:
         return False
     try:
@@ -68,7 +68,7 @@ def is_as_promised(image: Mapping[str, bytes], done: int, folder: Path, *, is_ca
         return False
     finally:
         store.close()
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
 
 
 def cuts(steps: Sequence[Step], rng: Random) -> tuple[list[Step], int]:

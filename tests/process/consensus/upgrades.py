@@ -15,7 +15,7 @@ from ..harness.program import Program
 
 
 def roll(servers: Site, server: Machine, program: Program) -> None:
-    """Another build takes a server's place, and its folder."""
+    """Another build takes a server's place, and its directory."""
     server.kill()
     server.program = program
     server.start()

@@ -1,4 +1,4 @@
-"""Servers whose address and program may be others each time they start; their folder stays."""
+"""Servers whose address and program may be others each time they start; their directory stays."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ class Server:
     """One of them, or a client agent. ``host`` is where it is now, or was last. ``token`` is for the requests of the test."""
 
     def __init__(
-        self, folder: Path, name: str, host: str, ports: Ports, flags: Sequence[str], *, token: str = "", is_client: bool = False
+        self, directory: Path, name: str, host: str, ports: Ports, flags: Sequence[str], *, token: str = "", is_client: bool = False
     ) -> None:
         self.name = name
         self.host = host
         self.ports = ports
-        self._folder = folder
-        self._flags = [*flags, f"-node={name}", f"-data-dir={folder / 'data'}", STABLE_LEADER, "-retry-interval=1s", "-serf-wan-port=-1"]
+        self._directory = directory
+        self._flags = [*flags, f"-node={name}", f"-data-dir={directory / 'data'}", STABLE_LEADER, "-retry-interval=1s", "-serf-wan-port=-1"]
         if not is_client:
             self._flags.append("-server")
         self.api = Api(f"{host}:{ports.http}")
@@ -55,7 +55,7 @@ class Server:
         joined = [f"-retry-join={peer.host}:{peer.ports.serf_lan}" for peer in peers]
         at = [f"-bind={self.host}", f"-client={self.host}", *self.ports.flags("http", "dns", "grpc", "server", "serf_lan")]
         self.program = program or prepared_rostra()
-        self.process = Running(self.program, self._folder, ["agent", *self._flags, *at, *joined])
+        self.process = Running(self.program, self._directory, ["agent", *self._flags, *at, *joined])
 
     def stop(self) -> str:
         """As an operator does: SIGTERM, and its end. What it said."""

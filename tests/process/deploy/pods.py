@@ -46,9 +46,9 @@ exec "$@"
 """
 """The new /tmp would hide a copy of the repository, or a virtual environment, that lies there."""
 FILES: Final = "/var/lib/files"
-"""ConfigMaps and Secrets are below this folder: their own mount paths would have to be made on the machine."""
+"""ConfigMaps and Secrets are below this directory: their own mount paths would have to be made on the machine."""
 BACKUPS: Final = "/var/lib/backups"
-"""A volume that all pods share: the folder ``backups`` beside theirs."""
+"""A volume that all pods share: the directory ``backups`` beside theirs."""
 ROOT: Final = Path(__file__).parents[3]
 
 
@@ -85,10 +85,10 @@ def user_of(pod: Mapping[str, Any]) -> int:
     return int(context["runAsUser"]) if can_run else 0
 
 
-def start_pod(folder: Path, pod: Any, start: Callable[[Any], Started], network: Network, address: str, hosts: Path) -> list[Running]:
-    """Starts the pod's containers. ``folder`` keeps its volume."""
-    volume, user = folder / "volume", user_of(pod)
-    backups = folder.with_name("backups")
+def start_pod(directory: Path, pod: Any, start: Callable[[Any], Started], network: Network, address: str, hosts: Path) -> list[Running]:
+    """Starts the pod's containers. ``directory`` keeps its volume."""
+    volume, user = directory / "volume", user_of(pod)
+    backups = directory.with_name("backups")
     for each in (volume, backups):
         each.mkdir(parents=True, exist_ok=True)
         os.chown(each, user + 1, user)
@@ -101,7 +101,7 @@ def start_pod(folder: Path, pod: Any, start: Callable[[Any], Started], network: 
             "readOnlyRootFilesystem": True,
             "capabilities": {"drop": ["ALL"]},
         }
-        own = folder / container["name"]
+        own = directory / container["name"]
         started = start(container).replaced(places)
         started.write_files(own)
         for path in started.files:

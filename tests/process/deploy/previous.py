@@ -49,32 +49,32 @@ def commit_of(version: str) -> str:
 
 def prepared_version(version: str) -> Program:
     """As ``program_of``, for 0.2.0 and later, at a fraction of the cost: all tests share the compiled code, and processes are forked."""
-    folder = SHARED / version
-    if not folder.exists():
+    directory = SHARED / version
+    if not directory.exists():
         SHARED.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(dir=SHARED) as scratch:
             _unpack(version, Path(scratch, version))
             with suppress(OSError):  # another process was quicker
-                Path(scratch, version).rename(folder)
-    return replace(_program_in(folder), is_prepared=True)
+                Path(scratch, version).rename(directory)
+    return replace(_program_in(directory), is_prepared=True)
 
 
-def program_of(version: str, folder: Path) -> Program:
-    """Unpacks the code of ``version`` in ``folder``. It runs on this interpreter, with the libraries installed here."""
-    _unpack(version, folder)
-    return _program_in(folder)
+def program_of(version: str, directory: Path) -> Program:
+    """Unpacks the code of ``version`` in ``directory``. It runs on this interpreter, with the libraries installed here."""
+    _unpack(version, directory)
+    return _program_in(directory)
 
 
-def _unpack(version: str, folder: Path) -> None:
+def _unpack(version: str, directory: Path) -> None:
     archive = _git("archive", version, *SOURCES)
     assert archive.returncode == 0, archive.stderr.decode()
     with tarfile.open(fileobj=BytesIO(archive.stdout)) as files:
-        files.extractall(folder)
+        files.extractall(directory)
 
 
-def _program_in(folder: Path) -> Program:
+def _program_in(directory: Path) -> Program:
     ours = [str(ROOT / source) for source in SOURCES]
-    path = ":".join(str(folder / source) for source in SOURCES)
+    path = ":".join(str(directory / source) for source in SOURCES)
     return Program([sys.executable, "-c", START.format(ours=ours)], {"PYTHONPATH": path, RELEASE_VARIABLE: "1"})
 
 

@@ -106,11 +106,11 @@ class Writers:
 class Rolling:
     """Three servers, whose programs are replaced one at a time. They have ``flags``, and are asked with ``token``."""
 
-    def __init__(self, folder: Path, flags: Sequence[str] = (), token: str = "") -> None:
+    def __init__(self, directory: Path, flags: Sequence[str] = (), token: str = "") -> None:
         self.ports = Ports.free(f"127.0.0.{FIRST_HOST}")
         flags = ["-bootstrap-expect=3", *flags]
         self.servers = [
-            Server(folder / f"s{number}", f"s{number}", f"127.0.0.{FIRST_HOST + number}", self.ports, flags, token=token)
+            Server(directory / f"s{number}", f"s{number}", f"127.0.0.{FIRST_HOST + number}", self.ports, flags, token=token)
             for number in range(3)
         ]
 
@@ -162,10 +162,10 @@ class Rolling:
         return [each for each in self.servers if each is not server]
 
 
-def restart_all(folder: Path, old: Program, new: Program, *, writers: int = 3) -> Writers:
+def restart_all(directory: Path, old: Program, new: Program, *, writers: int = 3) -> Writers:
     """Starts three servers of ``old`` and replaces each by ``new``, the leader last, while ``writers`` write. Returns what they were told,
     ``failed`` being also acknowledged writes that are missing at the end."""
-    with closing(Rolling(folder)) as cluster:
+    with closing(Rolling(directory)) as cluster:
         cluster.start(old)
         with Writers(cluster.servers, writers) as load:
             *followers, last = cluster.leader_last()
@@ -182,9 +182,9 @@ def main() -> int:
     parser.add_argument("-from", dest="old", default="", help="command of the version to begin with, as PATH/bin/rostra")
     parser.add_argument("-writers", type=int, default=3)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder:
-        old = Program([os.path.abspath(options.old)]) if options.old else program_of(commit_of(LAST), Path(folder) / "old")
-        load = restart_all(Path(folder), old, this_rostra(), writers=options.writers)
+    with tempfile.TemporaryDirectory() as directory:
+        old = Program([os.path.abspath(options.old)]) if options.old else program_of(commit_of(LAST), Path(directory) / "old")
+        load = restart_all(Path(directory), old, this_rostra(), writers=options.writers)
     print(f"{len(load.acknowledged)} writes acknowledged, {len(load.failed)} failed, the slowest took {load.slowest_s:.2f} s")
     for line in load.failed:
         print(line, file=sys.stderr)

@@ -1,4 +1,4 @@
-"""A server that comes back under another address with the same data folder is the same server, as a pod's is."""
+"""A server that comes back under another address with the same data directory is the same server, as a pod's is."""
 
 from __future__ import annotations
 

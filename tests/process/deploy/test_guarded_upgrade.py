@@ -46,13 +46,13 @@ def old() -> Program:
 class Upgraded(Rolling):
     """The servers, and a client agent."""
 
-    def __init__(self, folder: Path, pki: Pki | None) -> None:
+    def __init__(self, directory: Path, pki: Pki | None) -> None:
         self._pki = pki
         self.pool = ThreadPoolExecutor(1)
         self._certificate = pki.make("client") if pki else None
-        super().__init__(folder, [*GUARDED, *([tls_flag(pki, pki.make("server"))] if pki else [])], ROOT)
+        super().__init__(directory, [*GUARDED, *([tls_flag(pki, pki.make("server"))] if pki else [])], ROOT)
         flags = [*GUARDED, *([tls_flag(pki, self._certificate)] if pki else [])]
-        self.client = Server(folder / "client", "client", f"127.0.0.{FIRST_HOST + 3}", self.ports, flags, token=ROOT, is_client=True)
+        self.client = Server(directory / "client", "client", f"127.0.0.{FIRST_HOST + 3}", self.ports, flags, token=ROOT, is_client=True)
 
     def start(self, program: Program) -> None:
         self.client.start(self.servers, program)

@@ -27,9 +27,9 @@ def nodes(tmp_path_factory):
         released = prepared_version(commit_of("0.4.0"))
     except NoHistory as error:
         pytest.skip(str(error))
-    folder = tmp_path_factory.mktemp("lists")
-    new = Fleet(folder, AGENTS, block=226, servers=1, datacenter="new")
-    old = Fleet(folder, AGENTS, block=227, servers=1, datacenter="old")
+    directory = tmp_path_factory.mktemp("lists")
+    new = Fleet(directory, AGENTS, block=226, servers=1, datacenter="new")
+    old = Fleet(directory, AGENTS, block=227, servers=1, datacenter="old")
     new.add_client("old-client").program = old.servers[0].program = released
     old.add_client("new-client")
     with new.running(), old.running():

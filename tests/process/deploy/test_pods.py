@@ -48,13 +48,13 @@ with sync.registered(Service("web"), sys.argv[1:], timeout=None):
 class Pods:
     """The pods of one release, with the Secrets from ``rostra init``."""
 
-    def __init__(self, folder: Path, network: Network, objects: Objects) -> None:
-        assert this_rostra().run(folder, "init", "-servers", SERVERS, str(folder / "secrets")).returncode == 0
+    def __init__(self, directory: Path, network: Network, objects: Objects) -> None:
+        assert this_rostra().run(directory, "init", "-servers", SERVERS, str(directory / "secrets")).returncode == 0
         self.objects = objects
         self.secrets: dict[str, dict[str, str]] = {}
         self.running: dict[str, list[Running]] = {}
-        self._hosts = folder / "hosts"
-        self._folder, self._network = folder, network
+        self._hosts = directory / "hosts"
+        self._directory, self._network = directory, network
         self.replace_secrets()
 
     def __enter__(self) -> Pods:
@@ -67,7 +67,7 @@ class Pods:
             self.delete(name)
 
     def replace_secrets(self) -> None:
-        files = {file.name: file.read_text() for file in (self._folder / "secrets").iterdir()}
+        files = {file.name: file.read_text() for file in (self._directory / "secrets").iterdir()}
         self.secrets |= {"rostra-servers": files, "rostra-clients": files}
         self.token = re.findall(r"CONSUL_HTTP_TOKEN=\W?([\w-]+)", files["admin.env"])[0]
 
@@ -75,13 +75,13 @@ class Pods:
         """Runs a command of the operator at the agent with this address."""
         rostra = this_rostra()
         program = Program([*self._network.prefix, *rostra.command], rostra.environment)
-        done = program.run(self._folder, *words, env={"CONSUL_HTTP_ADDR": f"{address}:8500", "CONSUL_HTTP_TOKEN": self.token})
+        done = program.run(self._directory, *words, env={"CONSUL_HTTP_ADDR": f"{address}:8500", "CONSUL_HTTP_TOKEN": self.token})
         assert done.returncode == 0, done.stdout + done.stderr
 
     def lose(self, name: str) -> None:
         """Deletes the pod with its volume."""
         self.delete(name)
-        shutil.rmtree(self._folder / name)
+        shutil.rmtree(self._directory / name)
 
     def start_servers(self, servers: dict[str, str]) -> None:
         """Starts those that do not run. The name of their Service then leads to these addresses only."""
@@ -93,7 +93,7 @@ class Pods:
     def start(self, component: str, name: str, address: str) -> None:
         pod = pods_in(self.objects)[component]
         prepare = partial(started, self.objects, pod, secrets=self.secrets, name=name, address=address)
-        self.running[name] = start_pod(self._folder / name, pod, prepare, self._network, address, self._hosts)
+        self.running[name] = start_pod(self._directory / name, pod, prepare, self._network, address, self._hosts)
 
     def delete(self, name: str) -> None:
         for process in self.running.pop(name):
@@ -203,7 +203,7 @@ def test_on_etcd_the_cluster_outlives_all_server_pods_and_begins_again_from_a_ba
     pki.make("etcd", names=[ETCD])
     own = pki.make("client", "client")
     url = f"https://{ETCD_ADDRESS}:2379"
-    flags = [f"--trusted-ca-file={pki.ca_file}", f"--cert-file={pki.folder}/etcd.pem", f"--key-file={pki.folder}/etcd-key.pem"]
+    flags = [f"--trusted-ca-file={pki.ca_file}", f"--cert-file={pki.directory}/etcd.pem", f"--key-file={pki.directory}/etcd-key.pem"]
     flags += ["--client-cert-auth", f"--listen-client-urls={url}", f"--advertise-client-urls={url}", "--unsafe-no-fsync"]
     with Pods(tmp_path, network, rendered(*on_etcd)) as pods:
         pods.running["etcd"] = [Running(Program([*network.prefix, "etcd"]), tmp_path / "etcd", ["--log-level=error", *flags])]

@@ -18,9 +18,9 @@ COMMIT: Final = "git commit -qam change --allow-empty"
 RELEASED: Final = f"echo '## {VERSION}' > CHANGELOG.md; {COMMIT}"
 
 
-def run(folder: Path, script: str) -> subprocess.CompletedProcess[str]:
+def run(directory: Path, script: str) -> subprocess.CompletedProcess[str]:
     environment = {"PATH": os.environ["PATH"], "ROOT": str(ROOT), **GIT}
-    return subprocess.run(["sh", "-ec", script], cwd=folder, env=environment, capture_output=True, text=True, check=False)
+    return subprocess.run(["sh", "-ec", script], cwd=directory, env=environment, capture_output=True, text=True, check=False)
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""A cluster of a recent release is upgraded on its data folders, does its daily work, and goes back. Backups pass both ways."""
+"""A cluster of a recent release is upgraded on its data directories, does its daily work, and goes back. Backups pass both ways."""
 
 from __future__ import annotations
 

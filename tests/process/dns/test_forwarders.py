@@ -31,21 +31,21 @@ def told(title: str, agent: int) -> str:
     return section.split("```")[1].partition("\n")[2].replace("8600", str(agent))
 
 
-def dnsmasq(folder: Path, port: int, agent: int) -> list[str]:
-    (folder / "dnsmasq.conf").write_text(told("dnsmasq", agent))
-    return ["dnsmasq", "--keep-in-foreground", f"--conf-file={folder}/dnsmasq.conf", "--no-resolv", "--no-hosts", "--cache-size=1000",
-            f"--pid-file={folder}/pid", "--user=", "--group=", f"--port={port}", f"--listen-address={HOST}",
+def dnsmasq(directory: Path, port: int, agent: int) -> list[str]:
+    (directory / "dnsmasq.conf").write_text(told("dnsmasq", agent))
+    return ["dnsmasq", "--keep-in-foreground", f"--conf-file={directory}/dnsmasq.conf", "--no-resolv", "--no-hosts", "--cache-size=1000",
+            f"--pid-file={directory}/pid", "--user=", "--group=", f"--port={port}", f"--listen-address={HOST}",
             "--bind-interfaces"]  # fmt: skip
 
 
-def unbound(folder: Path, port: int, agent: int) -> list[str]:
-    (folder / "unbound.conf").write_text(f"""
+def unbound(directory: Path, port: int, agent: int) -> list[str]:
+    (directory / "unbound.conf").write_text(f"""
 server:
   interface: {HOST}@{port}
   username: ""
   chroot: ""
-  directory: "{folder}"
-  pidfile: "{folder}/pid"
+  directory: "{directory}"
+  pidfile: "{directory}/pid"
   use-syslog: no
   module-config: "iterator"
   num-threads: 1
@@ -53,13 +53,13 @@ remote-control:
   control-enable: no
 {told("unbound", agent)}
 """)
-    return ["unbound", "-d", "-p", "-c", str(folder / "unbound.conf")]
+    return ["unbound", "-d", "-p", "-c", str(directory / "unbound.conf")]
 
 
-def unbound_512(folder: Path, port: int, agent: int) -> list[str]:
+def unbound_512(directory: Path, port: int, agent: int) -> list[str]:
     """Offers 512 bytes and asks for recursion, as HAProxy does."""
-    command = unbound(folder, port, agent)
-    file = folder / "unbound.conf"
+    command = unbound(directory, port, agent)
+    file = directory / "unbound.conf"
     file.write_text(file.read_text().replace("stub-", "forward-") + "server:\n  edns-buffer-size: 512\n")
     return command
 
@@ -68,10 +68,10 @@ FORWARDERS: dict[str, Callable[[Path, int, int], list[str]]] = {"dnsmasq": dnsma
 
 
 @contextmanager
-def forwarding(name: str, folder: Path, agent: int) -> Iterator[Resolver]:
+def forwarding(name: str, directory: Path, agent: int) -> Iterator[Resolver]:
     port = free_port()
-    log = folder / "log"
-    with log.open("w") as output, subprocess.Popen(FORWARDERS[name](folder, port, agent), stdout=output, stderr=output) as process:
+    log = directory / "log"
+    with log.open("w") as output, subprocess.Popen(FORWARDERS[name](directory, port, agent), stdout=output, stderr=output) as process:
         try:
             resolver = Resolver(HOST, port)
 

@@ -19,12 +19,12 @@ LONG_LEASES: Final = ("--election-timeout=4000",)
 It must stay well below ``DUPLICATE_S``, the time that a restarted server waits for its former lease to expire."""
 
 
-def on_etcd(folder: Path, cluster: Etcd, flags: Sequence[str] = (), count: int = 3) -> Site:
+def on_etcd(directory: Path, cluster: Etcd, flags: Sequence[str] = (), count: int = 3) -> Site:
     """Each server begins at another member. The user is ready for the day when etcd wants one."""
-    password = folder / "password"
+    password = directory / "password"
     password.write_text(USER[1])
     block = f'-hcl=etcd {{ user = "{USER[0]}" password_file = "{password}" }}'
-    found = servers_in(folder, count, ["-consensus-engine=etcd", block, *flags], first_host=1, network=NETWORK)
+    found = servers_in(directory, count, ["-consensus-engine=etcd", block, *flags], first_host=1, network=NETWORK)
     for number, server in enumerate(found.machines):
         start = number % len(cluster.endpoints)
         server.flags += [f"-etcd-endpoint={endpoint}" for endpoint in (*cluster.endpoints[start:], *cluster.endpoints[:start])]
@@ -32,8 +32,8 @@ def on_etcd(folder: Path, cluster: Etcd, flags: Sequence[str] = (), count: int =
 
 
 @contextmanager
-def both(folder: Path, flags: Sequence[str] = (), quota_bytes: int = 0) -> Iterator[tuple[Etcd, Site]]:
+def both(directory: Path, flags: Sequence[str] = (), quota_bytes: int = 0) -> Iterator[tuple[Etcd, Site]]:
     """Both run until the end."""
-    with etcd.started(Etcd(folder, quota_bytes=quota_bytes)) as cluster, machines.started(on_etcd(folder, cluster, flags)) as rostra:
+    with etcd.started(Etcd(directory, quota_bytes=quota_bytes)) as cluster, machines.started(on_etcd(directory, cluster, flags)) as rostra:
         rostra.wait_for_voters(len(rostra.machines))
         yield cluster, rostra

@@ -58,7 +58,7 @@ class Watcher:
 
 def rostra(server: Machine, *arguments: str) -> str:
     """A command as an operator types it."""
-    done = server.site.program.run(server.site.folder, *arguments, env={"CONSUL_HTTP_ADDR": server.http, "CONSUL_HTTP_TOKEN": ROOT})
+    done = server.site.program.run(server.site.directory, *arguments, env={"CONSUL_HTTP_ADDR": server.http, "CONSUL_HTTP_TOKEN": ROOT})
     assert done.returncode == 0, done.stderr
     return done.stdout
 

@@ -68,16 +68,16 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
 
 def etcd_of(site: Site) -> Etcd:
     """One member with mutual TLS, on the network that is never cut."""
-    pki = Pki(site.folder / "pki")
+    pki = Pki(site.directory / "pki")
     files = Files(pki.ca_file, *pki.make("server", f"-additional-ipaddress={site.lan.own_address}"))
-    etcd = Etcd(site.folder, 0, quota_bytes=QUOTA_BYTES, files=files)
-    etcd.members.append(Member(site.folder / "e1", "e1", site.lan.own_address, files))
+    etcd = Etcd(site.directory, 0, quota_bytes=QUOTA_BYTES, files=files)
+    etcd.members.append(Member(site.directory / "e1", "e1", site.lan.own_address, files))
     return etcd
 
 
 def start_cluster(site: Site, etcd: Etcd, program: Program) -> None:
-    secrets = site.folder / "secrets"
-    made = program.run(site.folder, "init", "-servers", ",".join(site[name].host for name in SERVERS), str(secrets))
+    secrets = site.directory / "secrets"
+    made = program.run(site.directory, "init", "-servers", ",".join(site[name].host for name in SERVERS), str(secrets))
     assert made.returncode == 0, made.stderr
     (site.token,) = re.findall("CONSUL_HTTP_TOKEN=(.*)", (secrets / "admin.env").read_text())
     tls = f'-hcl=etcd {{ ca_file = "{etcd.files.ca}" cert_file = "{etcd.files.cert}" key_file = "{etcd.files.key}" }}'
@@ -93,7 +93,7 @@ def start_cluster(site: Site, etcd: Etcd, program: Program) -> None:
 def serve_web(site: Site, agent: Machine) -> Running:
     """Starts a web server on the agent's host, and registers it with its own token and an HTTP check."""
     python = site.lan.hosts[agent.name].program(Program([sys.executable]))
-    server = Running(python, site.folder, ["-m", "http.server", "--bind", agent.host, "80"])
+    server = Running(python, site.directory, ["-m", "http.server", "--bind", agent.host, "80"])
     token = json.loads(agent.cli("acl", "token", "create", "-service-identity=shop", "-format=json"))["SecretID"]
     definition = {"Name": "shop", "Port": 80, "Check": {"HTTP": f"http://{agent.host}/", "Interval": "1s"}}
     agent.api.ask("PUT", "/v1/agent/service/register", definition, headers={"X-Consul-Token": token}).raise_for_status()

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from tests.interop.stack.isolation import in_namespaces, own_folder
+from tests.interop.stack.isolation import in_namespaces, own_directory
 
 from ..harness.http import Api, Json
 
@@ -64,7 +64,7 @@ class Targets:
 
 @contextlib.contextmanager
 def listening() -> Iterator[Targets]:
-    own_folder()
+    own_directory()
     with asyncio.Runner() as runner:
         loop = runner.get_loop()
         thread, targets = threading.Thread(target=loop.run_forever), Targets(loop)

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from tests.interop.stack.isolation import own_folder
+from tests.interop.stack.isolation import own_directory
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
@@ -34,7 +34,7 @@ class Page(BaseHTTPRequestHandler):
 
 @isolated
 def test_no_sound_instance_leaves_dns(tmp_path):
-    own_folder()
+    own_directory()
     with SerialServer((INSIDE, 80), Page) as target, secure_cluster(tmp_path) as cluster:
         target.asked = set()
         threading.Thread(target=target.serve_forever, daemon=True).start()

@@ -86,7 +86,7 @@ def every_kind_runs(api: Api, targets: Targets) -> None:
     server.stop(0)
 
 
-def nothing_outside_allow_is_called(api: Api, targets: Targets, folder: Path) -> None:
+def nothing_outside_allow_is_called(api: Api, targets: Targets, directory: Path) -> None:
     outside = targets.open("127.0.0.1")
     name = f"localhost:{outside.port}"
     redirect = targets.open(answer=f"HTTP/1.1 302 Found\r\nLocation: http://{outside.address}/\r\n\r\n".encode())
@@ -94,7 +94,7 @@ def nothing_outside_allow_is_called(api: Api, targets: Targets, folder: Path) ->
     definitions += [{"HTTP": f"http://{each}/"} for each in (name, outside.address, redirect.address)]
     for number, definition in enumerate(definitions):
         register(api, f"outside-{number}", "warning", **definition)
-    register(api, "script", "warning", ScriptArgs=["touch", str(folder / "ran")])
+    register(api, "script", "warning", ScriptArgs=["touch", str(directory / "ran")])
     for number in range(len(definitions)):
         status, output = result(api, f"outside-{number}")
         assert (status, output.partition(",")[0]) == ("critical", "Not run: external_checks.allow does not permit 127.0.0.1")
@@ -102,7 +102,7 @@ def nothing_outside_allow_is_called(api: Api, targets: Targets, folder: Path) ->
     assert result(api, "script") == ("critical", "Not run: script checks are not allowed on external nodes")
     assert redirect.calls > 0
     assert outside.calls == 0
-    assert not (folder / "ran").exists()
+    assert not (directory / "ran").exists()
 
 
 def a_deleted_check_stays_deleted(api: Api, targets: Targets) -> None:

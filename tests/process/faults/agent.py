@@ -41,16 +41,16 @@ class Agent(Machine):
         self,
         hosts: Sequence[Host],
         program: Program | None,
-        folder: Path,
+        directory: Path,
         flags: Callable[[], Sequence[str]],
         apart: Sequence[str] = (),
         *,
         is_far: bool = False,
     ) -> None:
-        self.hardware = {host: Hardware(folder / host.name / "hardware") for host in hosts}
-        own, *others = (Place(host, self.hardware[host].under(host.program(program)), folder / host.name) for host in hosts)
+        self.hardware = {host: Hardware(directory / host.name / "hardware") for host in hosts}
+        own, *others = (Place(host, self.hardware[host].under(host.program(program)), directory / host.name) for host in hosts)
         host = own.host
-        super().__init__(host, own.program, own.folder, ["agent", "-retry-interval=1s", *SETTINGS])
+        super().__init__(host, own.program, own.directory, ["agent", "-retry-interval=1s", *SETTINGS])
         self._elsewhere = dict(zip(self.ELSEWHERE, others, strict=True))
         self.node = host.name
         self.is_far = is_far
@@ -83,7 +83,7 @@ class Agent(Machine):
 
     @contextlib.contextmanager
     def with_disk(self, *, as_volume: bool) -> Iterator[None]:
-        """Mounts the data folders. On leaving, kills the processes and discards the folders."""
+        """Mounts the data directories. On leaving, kills the processes and discards the directories."""
         with contextlib.ExitStack() as stack:
             for place in self.places:
                 place.data.mkdir(parents=True)
@@ -146,6 +146,6 @@ class Agent(Machine):
         assert answer.status_code == 200, f"{path} at {self.name}: {answer.status_code} {answer.text}"
         return answer
 
-    def _resize(self, folder: Path, size_bytes: int, *, check: bool = True) -> None:
+    def _resize(self, directory: Path, size_bytes: int, *, check: bool = True) -> None:
         if not self.volumes:
-            subprocess.run(["mount", "-o", f"remount,size={size_bytes}", str(folder)], check=check, timeout=60)
+            subprocess.run(["mount", "-o", f"remount,size={size_bytes}", str(directory)], check=check, timeout=60)

@@ -33,19 +33,19 @@ class Etcd:
     """Servers and members use the network that is harmed, the administrator the other one. Without hosts, there is no etcd.
     The servers log in with a password, and with ``has_tls`` they verify the members."""
 
-    def __init__(self, hosts: Sequence[Host], folder: Path, *, has_tls: bool) -> None:
+    def __init__(self, hosts: Sequence[Host], directory: Path, *, has_tls: bool) -> None:
         self._cluster = ",".join(f"{host.name}={_peer_url(host)}" for host in hosts)
-        self._password = folder / "etcd-password"
-        self._snapshot = folder / "etcd.snapshot"
+        self._password = directory / "etcd-password"
+        self._snapshot = directory / "etcd.snapshot"
         self._scheme = "https" if has_tls else "http"
         self._settings = f'compact = true user = "{USER}" password_file = "{self._password}"'
         tls = []
         if hosts and has_tls:
-            pki = Pki(folder / "etcd-pki")
+            pki = Pki(directory / "etcd-pki")
             certificate, key = pki.make("server", *(f"-additional-ipaddress={host.address}" for host in hosts))
             tls = [f"--cert-file={certificate}", f"--key-file={key}"]
             self._settings += f' ca_file = "{pki.ca_file}"'
-        self.members = [self._member(host, folder / host.name, tls) for host in hosts]
+        self.members = [self._member(host, directory / host.name, tls) for host in hosts]
 
     def flags_of_server(self, number: int) -> list[str]:
         """Each server begins at another member."""
@@ -83,7 +83,7 @@ class Etcd:
         """Replaces the data of every member by the snapshot. The members must be off."""
         for member in self.members:
             shutil.rmtree(member.data)
-            run(["etcdutl", "snapshot", "restore", str(self._snapshot), *self._identity(member.host, member.folder)])
+            run(["etcdutl", "snapshot", "restore", str(self._snapshot), *self._identity(member.host, member.directory)])
 
     def accept_restore(self, datacenter: str) -> None:
         """The guide's step after a restore: the servers of this datacenter go on with what etcd has."""
@@ -140,9 +140,9 @@ class Etcd:
     def _ctl(self, *arguments: str, user: str = ROOT, at: Sequence[Machine] = (), stdin: str = "") -> str:
         return run(["etcdctl", f"--endpoints={','.join(map(_endpoint, at or self.members))}", f"--user={user}", *arguments], stdin)
 
-    def _member(self, host: Host, folder: Path, tls: Sequence[str]) -> Machine:
+    def _member(self, host: Host, directory: Path, tls: Sequence[str]) -> Machine:
         command = [
-            *self._identity(host, folder),
+            *self._identity(host, directory),
             f"--listen-client-urls={self._client_url(host)},http://{host.client_address}:{CLIENT_PORT}",
             f"--advertise-client-urls={self._client_url(host)}",
             f"--listen-peer-urls={_peer_url(host)}",
@@ -152,12 +152,12 @@ class Etcd:
             "--unsafe-no-fsync",  # a killed process loses nothing without it, and a busy disk delays nobody
             *tls,
         ]
-        return Machine(host, host.program(Program(["etcd"])), folder, command)
+        return Machine(host, host.program(Program(["etcd"])), directory, command)
 
-    def _identity(self, host: Host, folder: Path) -> list[str]:
+    def _identity(self, host: Host, directory: Path) -> list[str]:
         """The flags that a start and a restore share."""
         peers = [f"--initial-advertise-peer-urls={_peer_url(host)}", f"--initial-cluster={self._cluster}"]
-        return [f"--name={host.name}", f"--data-dir={folder / 'data'}", *peers]
+        return [f"--name={host.name}", f"--data-dir={directory / 'data'}", *peers]
 
     def _client_url(self, host: Host) -> str:
         return f"{self._scheme}://{host.address}:{CLIENT_PORT}"

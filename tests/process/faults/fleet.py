@@ -39,12 +39,12 @@ INTRUDER_PORT: Final = 99
 
 
 class Fleet:
-    """``folder`` is theirs alone. ``program`` is their rostra, if not this one. Only an open datacenter can do without ``has_acl``."""
+    """``directory`` is theirs alone. ``program`` is their rostra, if not this one. Only an open datacenter can do without ``has_acl``."""
 
     def __init__(
         self,
         mode: Mode,
-        folder: Path,
+        directory: Path,
         program: Program | None = None,
         *,
         servers: int = 3,
@@ -60,8 +60,8 @@ class Fleet:
         """For each node that starts from now on."""
         self._has_volumes = has_volumes
         self._program = program
-        self._folder = folder
-        self._secrets = folder / "secrets"
+        self._directory = directory
+        self._secrets = directory / "secrets"
         self._first_issuers: list[str] = []
         """The addresses that the invitations name."""
         names = [f"s{number}" for number in range(1, servers + 1)]
@@ -74,14 +74,14 @@ class Fleet:
         self.lan = Lan([*(host for name, kind in self._kinds.items() for host in kind.host_names(name)), *members])
         self.services = Services(self.lan.own_address)
         self.services.deployed |= {f"{name}:{FIRST_PORT}" for name in CLIENTS}
-        self.etcd = Etcd([self.lan.hosts[name] for name in members], folder, has_tls=mode.security == "secure")
+        self.etcd = Etcd([self.lan.hosts[name] for name in members], directory, has_tls=mode.security == "secure")
         self.servers = [self._agent(name, name, is_server=True) for name in names]
         self.clients = [self._agent(name, name, is_server=False) for name in CLIENTS]
         self.all = [*self.servers, *self.clients]
         """The agents of the primary datacenter."""
         self.far = [self._agent(name, name, is_server=name == FAR_SERVER) for name in far]
         """The server and the client of the second datacenter."""
-        self.replicas = [Replicas(self._hosts(name), program, folder, self._flags_of_replica) for name in replicas]
+        self.replicas = [Replicas(self._hosts(name), program, directory, self._flags_of_replica) for name in replicas]
         self.serving = [*self.all, *self.replicas]
         """What answers HTTP and DNS in the primary datacenter."""
         self.nodes = [*self.all, *self.far]
@@ -123,7 +123,7 @@ class Fleet:
 
     @contextlib.contextmanager
     def intruding(self, original: Agent, node: str, *, is_clone: bool) -> Iterator[None]:
-        """A second machine runs as ``node``, with the tokens of a client and an instance of its own. Its data folder is empty, or a
+        """A second machine runs as ``node``, with the tokens of a client and an instance of its own. Its data directory is empty, or a
         copy."""
         self.intruder = intruder = self._agent(SPARE, original.name, is_server=False)
         intruder.node = node
@@ -145,7 +145,7 @@ class Fleet:
 
     def _run(self, *arguments: str) -> str:
         """Runs a command of the operator, and returns what it prints."""
-        done = (self._program or prepared_rostra()).run(self._folder / "operator", *arguments)
+        done = (self._program or prepared_rostra()).run(self._directory / "operator", *arguments)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
@@ -217,12 +217,12 @@ class Fleet:
 
         apart = () if self.mode.processes != 6 else SERVER_ROLES if is_server else CLIENT_ROLES
         program = self._program if runs_other(is_server=is_server) else None
-        return self._kinds[name](self._hosts(name), program, self._folder, flags, apart, is_far=is_far)
+        return self._kinds[name](self._hosts(name), program, self._directory, flags, apart, is_far=is_far)
 
     def _trust(self, owner: str, *, is_server: bool, is_far: bool) -> list[str]:
         """The flags for admission and access control."""
         if self.mode.security == "secure":
-            backups = f"-backup-to={self._folder / owner / 'backups'}"  # the small disk has no room for them
+            backups = f"-backup-to={self._directory / owner / 'backups'}"  # the small disk has no room for them
             server = [f"-init-from={self._secrets / 'cluster.json'}", backups]
             server += [f"-node-key-file={self._secrets / owner}.key"] if self.mode.is_split else []
             return [*(server if is_server else [f"-invite-file={self._secrets / 'invite'}"]), f"-hcl={access.SECURE_SETTINGS}"]
@@ -230,6 +230,6 @@ class Fleet:
 
     def _instance(self, machine: str) -> str:
         """The flag that gives the machine its first instance of the service."""
-        file = self._folder / f"service-of-{machine}.json"
+        file = self._directory / f"service-of-{machine}.json"
         file.write_text(json.dumps({"service": self.services.definition(machine, INTRUDER_PORT if machine == SPARE else FIRST_PORT)}))
         return f"-config-file={file}"

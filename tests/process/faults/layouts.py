@@ -1,4 +1,4 @@
-"""Agents whose processes have a host and a folder each: a split server, and a pair of replicas."""
+"""Agents whose processes have a host and a directory each: a split server, and a pair of replicas."""
 
 from __future__ import annotations
 
@@ -60,8 +60,8 @@ class Replicas(Agent):
 
     def _start(self, name: str, command: Sequence[str]) -> None:
         """Starts a new replica, which has no file of the one before."""
-        for folder in ("home", "tmp", "work"):
-            shutil.rmtree(self.place_of(name).folder / folder, ignore_errors=True)
+        for directory in ("home", "tmp", "work"):
+            shutil.rmtree(self.place_of(name).directory / directory, ignore_errors=True)
         self._started_at[name] = time.monotonic()
         self._forgotten.discard(name)
         super()._start(name, command)

@@ -1,4 +1,4 @@
-"""A host with its processes and their data folder, and what may be done to it.
+"""A host with its processes and their data directory, and what may be done to it.
 
 Two faults may hit the same machine. So each state is a context, and the machine stays in it until the last fault has left it.
 """
@@ -21,27 +21,27 @@ from ..harness.running import Running
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Place:
-    """A host and a folder in which processes run."""
+    """A host and a directory in which processes run."""
 
     host: Host
     program: Program
-    folder: Path
+    directory: Path
 
     @property
     def data(self) -> Path:
-        return self.folder / "data"
+        return self.directory / "data"
 
 
 class Machine:
-    """Its processes come and go; its folder stays. ``log`` has the output of every process that has ended."""
+    """Its processes come and go; its directory stays. ``log`` has the output of every process that has ended."""
 
-    def __init__(self, host: Host, program: Program, folder: Path, command: Sequence[str]) -> None:
+    def __init__(self, host: Host, program: Program, directory: Path, command: Sequence[str]) -> None:
         self.host = host
         self.name = host.name
-        self.folder = folder
-        self.data = folder / "data"
-        self.log = folder / f"{host.name}.log"
-        self._own_place = Place(host, program, folder)
+        self.directory = directory
+        self.data = directory / "data"
+        self.log = directory / f"{host.name}.log"
+        self._own_place = Place(host, program, directory)
         self._elsewhere: dict[str, Place] = {}
         """The places of the processes that have a host of their own."""
         self._command = command
@@ -87,7 +87,7 @@ class Machine:
 
     def _start(self, name: str, command: Sequence[str]) -> None:
         place = self.place_of(name)
-        self._processes[name] = Running(place.program, place.folder, command)
+        self._processes[name] = Running(place.program, place.directory, command)
 
     def kill(self, *only: str) -> None:
         """Kills all processes, or only those with these names."""
@@ -151,22 +151,22 @@ class Machine:
                 self._processes[name].send(number)
 
     def clone_to(self, other: Machine) -> None:
-        """Gives the other machine a copy of the data folder."""
+        """Gives the other machine a copy of the data directory."""
         with self.paused():
             _copy(self.data, other.data)
 
     def copy_data(self) -> None:
         """The processes must be paused or off."""
         for place in self.places:
-            _copy(place.data, place.folder / "copy")
+            _copy(place.data, place.directory / "copy")
 
     def put_data_back(self) -> None:
         """The processes must be off."""
         for place in self.places:
             for path in place.data.iterdir():
                 shutil.rmtree(path) if path.is_dir() else path.unlink()
-            _copy(place.folder / "copy", place.data)
-            shutil.rmtree(place.folder / "copy")
+            _copy(place.directory / "copy", place.data)
+            shutil.rmtree(place.directory / "copy")
 
 
 def hosts_of(machines: Iterable[Machine]) -> list[str]:

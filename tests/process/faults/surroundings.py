@@ -65,7 +65,7 @@ class Surroundings:
                 await self.ask_names(schedule.UNREAD_LOGS, seconds)
 
     async def freeze_disks(self, agents: Sequence[Agent], seconds: float) -> None:
-        """Freezes the data folders, and sends each agent a heartbeat, which it stores."""
+        """Freezes the data directories, and sends each agent a heartbeat, which it stores."""
         for agent in agents:
             await self.demand(agent, "PUT", "/v1/agent/service/register", {"Name": "beating", "Check": {"TTL": "1h"}})
         async with self.no_node_failing(schedule.FROZEN_DISKS), asyncio.TaskGroup() as tasks:

@@ -96,13 +96,13 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, mode: Mode, seed
         "errors are clear": checks.errors_are_clear(history),
     }
     summary = _summary(title, history, verdicts)
-    folder = Path(REPORTS or tmp_path)
-    folder.mkdir(parents=True, exist_ok=True)
+    directory = Path(REPORTS or tmp_path)
+    directory.mkdir(parents=True, exist_ok=True)
     name = f"{mode}-seed-{seed}"
-    (folder / f"{name}.html").write_text(render(title, history, verdicts))
-    (folder / f"{name}.txt").write_text(f"{summary}\n")
+    (directory / f"{name}.html").write_text(render(title, history, verdicts))
+    (directory / f"{name}.txt").write_text(f"{summary}\n")
     if any(verdicts.values()):
-        pytest.fail(f"{summary}\nlogs and calls: {_keep_evidence(fleet, history, folder / name)}", pytrace=False)
+        pytest.fail(f"{summary}\nlogs and calls: {_keep_evidence(fleet, history, directory / name)}", pytrace=False)
     print(summary)
     assert len(history.calls) > 5 * (history.now_s() / history.pressure), "the load was not worth the name"
 
@@ -153,9 +153,9 @@ def _summary(title: str, history: History, verdicts: Mapping[str, Sequence[str]]
     return "\n".join(lines)
 
 
-def _keep_evidence(fleet: Fleet, history: History, folder: Path) -> Path:
-    folder.mkdir(exist_ok=True)
+def _keep_evidence(fleet: Fleet, history: History, directory: Path) -> Path:
+    directory.mkdir(exist_ok=True)
     for machine in filter(None, [*fleet.machines, *fleet.far, fleet.intruder]):
-        shutil.copy(machine.log, folder)
-    (folder / "calls.txt").write_text("".join(f"{each}\n" for each in (*history.rollbacks, *history.calls)))
-    return folder
+        shutil.copy(machine.log, directory)
+    (directory / "calls.txt").write_text("".join(f"{each}\n" for each in (*history.rollbacks, *history.calls)))
+    return directory

@@ -30,9 +30,9 @@ PAUSE_S: Final = 0.5
 
 
 @contextmanager
-def running(folder: Path) -> Iterator[Site]:
+def running(directory: Path) -> Iterator[Site]:
     """Yields three servers and two clients, once every agent knows both instances and all servers vote."""
-    with Site(folder, network="127.0.35") as site:
+    with Site(directory, network="127.0.35") as site:
         site.flags.remove(STABLE_LEADER)
         site.program = other_rostra() or site.program
         servers = [site.machine(f"server-{number}") for number in (1, 2, 3)]
@@ -60,7 +60,7 @@ def switch_on(machine: Machine, servers: Sequence[Machine]) -> None:
         file.write_text(json.dumps({"service": {"name": "web", "port": web_port(machine), "check": check}}))
         flags.append(f"-config-file={file}")
         web_server = ["-m", "http.server", "--bind", machine.host, str(web_port(machine))]
-        machine.processes.append(Running(Program([sys.executable]), machine.site.folder, web_server))
+        machine.processes.append(Running(Program([sys.executable]), machine.site.directory, web_server))
     machine.start(*flags, program=hardware_of(machine).under(machine.site.program))
 
 

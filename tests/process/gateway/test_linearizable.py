@@ -42,11 +42,18 @@ class ClientAgent:
     process: Running
 
 
-def start_client(folder: Path, servers: Site) -> ClientAgent:
+def start_client(directory: Path, servers: Site) -> ClientAgent:
     ports = Ports.free(CLIENT_HOST)
     join = [f"-retry-join={server.host}:{server.ports.serf_lan}" for server in servers.machines]
-    flags = [f"-data-dir={folder / 'data'}", "-node=client", f"-bind={CLIENT_HOST}", f"-client={CLIENT_HOST}", "-retry-interval=1s", *join]
-    process = Running(prepared_rostra(), folder, ["agent", *flags, *ports.flags("http", "dns", "grpc", "serf_lan", "serf_wan")])
+    flags = [
+        f"-data-dir={directory / 'data'}",
+        "-node=client",
+        f"-bind={CLIENT_HOST}",
+        f"-client={CLIENT_HOST}",
+        "-retry-interval=1s",
+        *join,
+    ]
+    process = Running(prepared_rostra(), directory, ["agent", *flags, *ports.flags("http", "dns", "grpc", "serf_lan", "serf_wan")])
     return ClientAgent("client", f"{CLIENT_HOST}:{ports.http}", process)
 
 

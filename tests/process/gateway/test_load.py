@@ -58,10 +58,10 @@ def test_a_server_goes_on_writing_while_clients_want_all_of_its_256_files(tmp_pa
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Node, Path]]:
     """A server and a client agent, and the file with the limits of both."""
-    folder = tmp_path_factory.mktemp("pair")
-    file = folder / "limits.hcl"
+    directory = tmp_path_factory.mktemp("pair")
+    file = directory / "limits.hcl"
     file.write_text("")
-    fleet = Fleet(folder, AGENTS, block=BLOCK, servers=1, flags=[f"-config-file={file}"])
+    fleet = Fleet(directory, AGENTS, block=BLOCK, servers=1, flags=[f"-config-file={file}"])
     client = fleet.add_client("c1")
     with fleet.running():
         yield fleet.servers[0], client, file

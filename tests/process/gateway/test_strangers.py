@@ -87,12 +87,12 @@ def test_our_watch_runs_its_handler_at_each_change(agent: Deployment, tmp_path: 
     watches(agent.program.command[0], agent, tmp_path)
 
 
-def watches(command: str, agent: Deployment, folder: Path) -> None:
+def watches(command: str, agent: Deployment, directory: Path) -> None:
     """A handler that keeps what it is given sees each state of a service, and nothing in between."""
-    kept = folder / "kept"
+    kept = directory / "kept"
     kept.touch()
     words = [command, "watch", "-type=service", "-service=seen", f"-http-addr={agent.http_address}", f"cat >> {kept}"]
-    watching = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=agent.program.environment_in(folder))
+    watching = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=agent.program.environment_in(directory))
     try:
 
         def states() -> list[Any]:

@@ -27,9 +27,11 @@ def test_blocked_udp_a_lost_address_and_another_source_address_are_told(tmp_path
     with Lan(["server", "client"]).running() as lan, ExitStack() as stack:
 
         def start(name: str, *flags: str) -> Running:
-            folder = tmp_path / name
+            directory = tmp_path / name
             running = Running(
-                lan.hosts[name].program(), folder, ["agent", f"-node={name}", f"-data-dir={folder}/data", STABLE_LEADER, *QUICK, *flags]
+                lan.hosts[name].program(),
+                directory,
+                ["agent", f"-node={name}", f"-data-dir={directory}/data", STABLE_LEADER, *QUICK, *flags],
             )
             stack.callback(running.kill)
             return running

@@ -28,7 +28,7 @@ def write(agent: Machine, text: str) -> None:
 
 
 def at(agents: Site, agent: Machine, host: str, *flags: str) -> Machine:
-    """The same name and data folder at another address; not started."""
+    """The same name and data directory at another address; not started."""
     moved = agents.machine(agent.name, *flags, host=host)
     agent.data.rename(moved.data)
     return moved

@@ -32,13 +32,13 @@ TRUSTING: Final = "-hcl=gossip_lan { suspicion_mult = 600 } gossip_wan { suspici
 class Deployment:
     """A node that is made of processes, by name in order of start, each with its arguments.
 
-    ``folder`` holds home, scratch and working folder of the processes; ``data`` is the data folder where they have one; ``address``
-    is the node's in the cluster, ``client_host`` where its clients ask.
+    ``directory`` holds home, scratch and working directory of the processes; ``data`` is the data directory where they have one;
+    ``address`` is the node's in the cluster, ``client_host`` where its clients ask.
     """
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         node: str,
         ports: Ports,
         commands: Mapping[str, Sequence[str]],
@@ -46,7 +46,7 @@ class Deployment:
         address: str = HOST,
         client_host: str = HOST,
     ) -> None:
-        self.folder = folder
+        self.directory = directory
         self.node = node
         self.address = address
         self.ports = ports
@@ -83,7 +83,7 @@ class Deployment:
     def start_one(self, name: str) -> Running:
         """Starts one process without waiting for anything."""
         metrics = f"-metrics-addr={HOST}:{self.metrics_ports[name]}"
-        self.running[name] = Running(self.program, self.folder, [*self.commands[name], metrics])
+        self.running[name] = Running(self.program, self.directory, [*self.commands[name], metrics])
         return self.running[name]
 
     def bring_back(self, name: str) -> None:
@@ -125,7 +125,9 @@ class Deployment:
 
     def cli(self, *arguments: str) -> str:
         """Standard output of a client command, which must succeed."""
-        done = self.program.run(self.folder, *arguments, env={"CONSUL_HTTP_ADDR": self.http_address, "CONSUL_HTTP_TOKEN": self.api.token})
+        done = self.program.run(
+            self.directory, *arguments, env={"CONSUL_HTTP_ADDR": self.http_address, "CONSUL_HTTP_TOKEN": self.api.token}
+        )
         assert done.returncode == 0, f"{arguments}: exit code {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout
 
@@ -152,20 +154,20 @@ class Deployment:
                 raise RuntimeError(f"{name} ended:\n{process.output}")
 
 
-def dev_agent(folder: Path, *flags: str, node: str = "solo", token: str = "") -> Deployment:
+def dev_agent(directory: Path, *flags: str, node: str = "solo", token: str = "") -> Deployment:
     """``rostra agent -dev`` with every port given. ``token`` is for the requests of the deployment itself."""
     ports = Ports.free()
-    deployment = Deployment(folder, node, ports, {"agent": ["agent", "-dev", f"-node={node}", *ports.flags(), *flags]})
+    deployment = Deployment(directory, node, ports, {"agent": ["agent", "-dev", f"-node={node}", *ports.flags(), *flags]})
     deployment.api.act_for(token)
     return deployment
 
 
 @contextmanager
-def dev_services(folder, program: Program | None = None, node="laptop"):
+def dev_services(directory, program: Program | None = None, node="laptop"):
     """The five ``rostra ROLE -dev`` commands, not started yet. They keep their default ports, on a loopback address of their own."""
     host = "127.83.{}.{}".format(*divmod(free_port(), 256))
     ports = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
-    services = Deployment(folder, node, ports, {role: [role, "-dev"] for role in reversed(FIVE)}, address=host, client_host=host)
+    services = Deployment(directory, node, ports, {role: [role, "-dev"] for role in reversed(FIVE)}, address=host, client_host=host)
     program = program or services.program
     with TemporaryDirectory(dir="/tmp") as scratch:  # short enough for socket paths
         variables = {"ROSTRA_BIND_ADDR": host, "ROSTRA_CLIENT_ADDR": host, "ROSTRA_NODE_NAME": node, "TMPDIR": scratch}
@@ -178,20 +180,20 @@ def dev_services(folder, program: Program | None = None, node="laptop"):
 
 
 @contextmanager
-def dev_consul(folder: Path, *flags: str, node: str = "solo") -> Iterator[Deployment]:
+def dev_consul(directory: Path, *flags: str, node: str = "solo") -> Iterator[Deployment]:
     """``consul agent -dev``, for tests that ask it as they ask ``dev_agent``: by ``api`` and ``dns``."""
     with running_consul("-dev", *flags, node=node) as agent:
-        deployment = Deployment(folder, node, agent.ports, {})
+        deployment = Deployment(directory, node, agent.ports, {})
         try:
             yield deployment
         finally:
             deployment.stop()
 
 
-def durable_agent(folder: Path, *flags: str, node: str = "kept", bind: str = HOST) -> Deployment:
-    """``rostra agent -server -bootstrap`` on a data folder of its own."""
+def durable_agent(directory: Path, *flags: str, node: str = "kept", bind: str = HOST) -> Deployment:
+    """``rostra agent -server -bootstrap`` on a data directory of its own."""
     ports = Ports.free()
-    data = folder / "data"
+    data = directory / "data"
     command = [
         "agent",
         "-server",
@@ -203,25 +205,25 @@ def durable_agent(folder: Path, *flags: str, node: str = "kept", bind: str = HOS
         *ports.flags(),
         *flags,
     ]
-    return Deployment(folder, node, ports, {"agent": command}, data, bind)
+    return Deployment(directory, node, ports, {"agent": command}, data, bind)
 
 
-def core_and_edge(folder: Path, node: str = "core") -> Deployment:
+def core_and_edge(directory: Path, node: str = "core") -> Deployment:
     """Four roles in one process; dns and gateway in another that keeps nothing and reaches the first by TCP."""
     ports = Ports.free()
-    data = folder / "data"
+    data = directory / "data"
     door = f"{HOST}:{free_port(HOST)}"
     core = ["agent", "-server", "-bootstrap", "-roles=gossip,consensus,catalog,local", f"-data-dir={data}", f"-bind={HOST}",
             f"-node={node}", f"-grpc-addr={door}", STABLE_LEADER, *ports.flags("server", "serf_lan", "serf_wan")]  # fmt: skip
     edge = ["agent", "-roles=dns,gateway", *(f"-{role}={door}" for role in ("gossip", "catalog", "local")),
             *ports.flags("http", "dns", "grpc")]  # fmt: skip
-    return Deployment(folder, node, ports, {"core": core, "edge": edge}, data)
+    return Deployment(directory, node, ports, {"core": core, "edge": edge}, data)
 
 
-def six_processes(folder: Path, *shared: str, node: str = "split", token: str = "") -> Deployment:
-    """The six roles, each by hand, meeting at the sockets in their data folder. All get the flags ``shared``."""
+def six_processes(directory: Path, *shared: str, node: str = "split", token: str = "") -> Deployment:
+    """The six roles, each by hand, meeting at the sockets in their data directory. All get the flags ``shared``."""
     ports = Ports.free()
-    data = folder / "data"
+    data = directory / "data"
 
     def upstreams(*roles: str) -> list[str]:
         return [f"-{role}=unix:{data}/{role}.sock" for role in roles]
@@ -235,7 +237,7 @@ def six_processes(folder: Path, *shared: str, node: str = "split", token: str = 
         "dns": [*ports.flags("dns"), *upstreams("gossip", "catalog")],
         "gateway": [*ports.flags("http", "grpc"), *upstreams("gossip", "catalog", "local")],
     }
-    deployment = Deployment(folder, node, ports, {role: [role, f"-data-dir={data}", *flags[role], *shared] for role in ROLES}, data)
+    deployment = Deployment(directory, node, ports, {role: [role, f"-data-dir={data}", *flags[role], *shared] for role in ROLES}, data)
     if token:
         deployment.api.act_for(token)
     return deployment

@@ -44,12 +44,12 @@ class Files:
 
 
 class Member:
-    """One etcd. Its process comes and goes; its folder and addresses stay."""
+    """One etcd. Its process comes and goes; its directory and addresses stay."""
 
-    def __init__(self, folder: Path, name: str, host: str, files: Files | None) -> None:
+    def __init__(self, directory: Path, name: str, host: str, files: Files | None) -> None:
         self.name = name
-        self.folder = folder
-        self.data = folder / "data"
+        self.directory = directory
+        self.data = directory / "data"
         self.client = f"{host}:{free_port(host)}"
         self.peer = f"http://{host}:{free_port(host)}"
         self.url = f"{'https' if files else 'http'}://{self.client}"
@@ -77,11 +77,11 @@ class Etcd:
     """``flags`` are for every member. ``quota_bytes``: the size at which the database takes no more."""
 
     def __init__(
-        self, folder: Path, count: int = 3, flags: Sequence[str] = (), *, quota_bytes: int = 0, files: Files | None = None
+        self, directory: Path, count: int = 3, flags: Sequence[str] = (), *, quota_bytes: int = 0, files: Files | None = None
     ) -> None:
-        self.folder = folder
+        self.directory = directory
         self.files = files
-        self.members = [Member(folder / f"e{number}", f"e{number}", f"{NETWORK}.{number}", files) for number in range(1, count + 1)]
+        self.members = [Member(directory / f"e{number}", f"e{number}", f"{NETWORK}.{number}", files) for number in range(1, count + 1)]
         self.user = ""
         # The tests cut no power, so nothing is lost without fsync, and a busy disk delays nobody.
         self._flags = ["--log-level=warn", "--unsafe-no-fsync", "--bcrypt-cost=4", f"--quota-backend-bytes={quota_bytes}", *flags]
@@ -111,7 +111,7 @@ class Etcd:
             f"--initial-cluster={self._cluster}",
             *self._flags,
         ]
-        member.process = Running(Program(["etcd"]), member.folder, command)
+        member.process = Running(Program(["etcd"]), member.directory, command)
 
     def wait_until_healthy(self) -> None:
         """Waits until every running member serves a linearizable read, so it knows the leader and has applied all earlier writes."""

@@ -39,9 +39,9 @@ QUICK: Final = (
 class Node(Deployment):
     """A server or a client of the fleet. ``bound`` is the address it binds, ``address`` the one it advertises."""
 
-    def __init__(self, folder: Path, recipe: Recipe, commands: Mapping[str, Sequence[str]]) -> None:
+    def __init__(self, directory: Path, recipe: Recipe, commands: Mapping[str, Sequence[str]]) -> None:
         name, bound, address, ports = recipe.name, recipe.bound, recipe.address, recipe.ports
-        super().__init__(folder, name, ports, commands, folder / "data", address, recipe.client)
+        super().__init__(directory, name, ports, commands, directory / "data", address, recipe.client)
         self.is_server = recipe.server
         self.bound = bound
         self.server_address = f"{address}:{ports.server}"
@@ -118,7 +118,7 @@ class Fleet:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         form: str,
         *,
         block: int = 0,
@@ -130,7 +130,7 @@ class Fleet:
         token: str = "",
         apart: Sequence[str] = (),
     ) -> None:
-        self.folder = folder
+        self.directory = directory
         self.apart = apart
         self.form = form
         self.block = block
@@ -182,14 +182,14 @@ class Fleet:
             address,
             self.hosts[number - 1].client_address if self.hosts else bound,
             self.ports,
-            self.folder / name / "data",
+            self.directory / name / "data",
             [*self.flags, *flags],
             self._join(number),
             server,
             expect,
         )
         commands = recipe.agent() if self.form == AGENTS and name not in self.apart else recipe.roles()
-        node = self.nodes[name] = Node(self.folder / name, recipe, commands)
+        node = self.nodes[name] = Node(self.directory / name, recipe, commands)
         node.api.act_for(self.token)
         if self.hosts:
             node.program = self.hosts[number - 1].program()
@@ -284,7 +284,7 @@ class Recipe:
         return {"agent": ["agent", *self._kind, f"-node={self.name}", *self._place, *shared, *self.join]}
 
     def roles(self) -> Mapping[str, Sequence[str]]:
-        """A process for each role, which meet at the sockets in the data folder."""
+        """A process for each role, which meet at the sockets in the data directory."""
         client = [f"-client={self.client}", *self.ports.flags("http", "dns", "grpc", "server")]
         gossip_ports = self.ports.flags("serf_lan", "serf_wan", "server")
         commands = {"gossip": ["gossip", *self._kind, f"-node={self.name}", *self._place, *gossip_ports, *self.join]}

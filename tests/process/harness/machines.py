@@ -67,7 +67,7 @@ class Machine:
             program = site.lan.hosts[self.name].program(program)
         own = (f"-node={self.name}", f"-bind={self.host}", f"-client={self.client_host}", f"-data-dir={self.data}")
         for role in roles:
-            self.processes.append(Running(program, site.folder, [role, *own, *site.flags, *self.flags]))
+            self.processes.append(Running(program, site.directory, [role, *own, *site.flags, *self.flags]))
         return self
 
     def stop(self, number: signal.Signals = signal.SIGTERM) -> Machine:
@@ -157,7 +157,7 @@ class Machine:
         """Runs an operator's command against this agent."""
         site = self.site
         environment = {"CONSUL_HTTP_ADDR": self.api.address, "CONSUL_HTTP_TOKEN": site.token, **site.environment}
-        return site.program.run(site.folder, *words, env=environment)
+        return site.program.run(site.directory, *words, env=environment)
 
     def cli(self, *words: str) -> str:
         """Returns the standard output of a command that must succeed."""
@@ -184,9 +184,9 @@ class Machine:
 class Site:
     """The machines of one test, on the loopback ``network`` or in the namespaces of ``lan``. As a context manager, it kills them."""
 
-    def __init__(self, folder: Path, *flags: str, network: str = "127.0.33", ports: Ports | None = None, lan: Lan | None = None) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
-        self.folder = folder
+    def __init__(self, directory: Path, *flags: str, network: str = "127.0.33", ports: Ports | None = None, lan: Lan | None = None) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.directory = directory
         self.network = network
         self.lan = lan
         self.program = prepared_rostra()
@@ -220,7 +220,7 @@ class Site:
     def machine(self, name: str, *flags: str, host: str = "") -> Machine:
         """Adds a machine without starting it."""
         number = len(self.machines) + 1
-        self.machines.append(Machine(self, name, host or f"{self.network}.{number}", self.folder / str(number), flags))
+        self.machines.append(Machine(self, name, host or f"{self.network}.{number}", self.directory / str(number), flags))
         return self.machines[-1]
 
     def agent(self, name: str, *flags: str, host: str = "") -> Machine:
@@ -264,30 +264,30 @@ class Site:
         """Kills all processes, and saves their output in the site's directory."""
         for machine in self.machines:
             machine.kill()
-            (self.folder / f"{machine.data.name}-{machine.host}.log").write_text(machine.output)
+            (self.directory / f"{machine.data.name}-{machine.host}.log").write_text(machine.output)
             machine.api.close()
 
 
-def site_in(folder: Path, *flags: str, ports: Ports | None = None) -> Site:
+def site_in(directory: Path, *flags: str, ports: Ports | None = None) -> Site:
     """Returns an empty site with a free admission port, for a secure cluster."""
     port = free_port()
-    site = Site(folder, f"-admission-port={port}", QUICK_PROMOTION, *flags, ports=ports)
+    site = Site(directory, f"-admission-port={port}", QUICK_PROMOTION, *flags, ports=ports)
     site.admission_port = port
     return site
 
 
 @contextmanager
-def site_on_lan(folder: Path, names: Sequence[str]) -> Iterator[Site]:
+def site_on_lan(directory: Path, names: Sequence[str]) -> Iterator[Site]:
     """Yields a site with a machine for each name, in a network namespace of its own. It needs root."""
     long_hold = '-hcl=performance { rpc_hold_timeout = "25s" }'
-    with Lan(names).running() as lan, Site(folder, QUICK_PROMOTION, long_hold, lan=lan) as site:
+    with Lan(names).running() as lan, Site(directory, QUICK_PROMOTION, long_hold, lan=lan) as site:
         for host in lan.hosts.values():
             site.machine(host.name, host=host.address)
         yield site
 
 
 def servers_in(
-    folder: Path,
+    directory: Path,
     count: int = 3,
     flags: Sequence[str] = (),
     first_host: int = 31,
@@ -297,7 +297,7 @@ def servers_in(
 ) -> Site:
     """Returns a site whose servers ``s1``, ``s2``, ... form a cluster once they start. ``program`` can be Consul."""
     without_wan = "-serf-wan-port=-1"  # leaving that pool would take each server 5 s more
-    site = Site(folder, "-retry-interval=1s", without_wan, *flags, network=network)
+    site = Site(directory, "-retry-interval=1s", without_wan, *flags, network=network)
     site.program = program or site.program
     hosts = [f"{network}.{first_host + number}" for number in range(count)]
     for number, host in enumerate(hosts, 1):

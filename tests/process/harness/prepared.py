@@ -28,10 +28,10 @@ _servers: dict[str, list[ForkServer]] = {}
 
 
 def run(
-    folder: Path, environment: Mapping[str, str], arguments: Sequence[str], timeout: float, namespace: str = "", module: str = ""
+    directory: Path, environment: Mapping[str, str], arguments: Sequence[str], timeout: float, namespace: str = "", module: str = ""
 ) -> subprocess.CompletedProcess[bytes]:
-    """A command in ``folder``, to its end. ``module``: its ``main`` runs instead of rostra's."""
-    process, *streams = start(folder, environment, arguments, namespace, is_client=arguments[0] not in SERVER_COMMANDS, module=module)
+    """A command in ``directory``, to its end. ``module``: its ``main`` runs instead of rostra's."""
+    process, *streams = start(directory, environment, arguments, namespace, is_client=arguments[0] not in SERVER_COMMANDS, module=module)
     with streams[0], streams[1], ThreadPoolExecutor(2) as readers:
         outputs = [readers.submit(stream.buffer.read) for stream in streams]
         try:
@@ -42,14 +42,14 @@ def run(
 
 
 def start(
-    folder: Path, environment: Mapping[str, str], arguments: Sequence[str], namespace: str = "", **more: bool | str
+    directory: Path, environment: Mapping[str, str], arguments: Sequence[str], namespace: str = "", **more: bool | str
 ) -> tuple[Forked, TextIO, TextIO]:
-    """An agent in ``folder``, and in the network namespace of that name; with its output and errors."""
+    """An agent in ``directory``, and in the network namespace of that name; with its output and errors."""
     more["file_calls"] = os.environ.get(file_calls.VARIABLE, "")
     pipes = [os.pipe(), os.pipe()]
     standard = [os.open(os.devnull, os.O_RDONLY), *(write for _, write in pipes)]
     try:
-        process = _next_server(environment).start(folder, environment, arguments, standard, namespace=namespace, **more)
+        process = _next_server(environment).start(directory, environment, arguments, standard, namespace=namespace, **more)
     finally:
         for file in standard:
             os.close(file)

@@ -27,29 +27,29 @@ class Program:
     namespace: str = ""
     module: str = ""
 
-    def environment_in(self, folder: Path) -> dict[str, str]:
-        """A clean environment whose home and scratch folders are in ``folder``, so that a file made there is seen."""
+    def environment_in(self, directory: Path) -> dict[str, str]:
+        """A clean environment whose home and scratch directories are in ``directory``, so that a file made there is seen."""
         for name in ("home", "tmp", "work"):
-            (folder / name).mkdir(parents=True, exist_ok=True)
+            (directory / name).mkdir(parents=True, exist_ok=True)
         return {
             "PATH": os.environ.get("PATH", os.defpath),
-            "HOME": str(folder / "home"),
-            "TMPDIR": str(folder / "tmp"),
+            "HOME": str(directory / "home"),
+            "TMPDIR": str(directory / "tmp"),
             "LANG": "C.UTF-8",
             **self.environment,
         }
 
-    def run(self, folder: Path, *arguments: str, env: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
+    def run(self, directory: Path, *arguments: str, env: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
         """Runs to its end; the exit code is the caller's to judge."""
-        environment = {**self.environment_in(folder), **(env or {})}
+        environment = {**self.environment_in(directory), **(env or {})}
         if self.is_prepared:
-            done = prepared.run(folder / "work", environment, arguments, stretched(SOON_S), self.namespace, self.module)
+            done = prepared.run(directory / "work", environment, arguments, stretched(SOON_S), self.namespace, self.module)
             out, err = (stream.decode(errors="backslashreplace") for stream in (done.stdout, done.stderr))
             return subprocess.CompletedProcess(done.args, done.returncode, out, err)
         return subprocess.run(
             [*self.command, *arguments],
             env=environment,
-            cwd=folder / "work",
+            cwd=directory / "work",
             capture_output=True,
             encoding="utf-8",
             errors="backslashreplace",

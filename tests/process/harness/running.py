@@ -27,7 +27,7 @@ FILLER = "\0" * 4095 + "\n"
 class Running:
     """One started process. ``lines`` is its standard output, ``errors`` its standard error, as far as they have come."""
 
-    def __init__(self, program: Program, folder: Path, arguments: Sequence[str]) -> None:
+    def __init__(self, program: Program, directory: Path, arguments: Sequence[str]) -> None:
         self.arguments = list(arguments)
         self.lines: list[str] = []
         self.errors: list[str] = []
@@ -35,7 +35,7 @@ class Running:
         self._may_read = threading.Event()
         self._may_read.set()
         self._has_stopped_reading = threading.Semaphore(0)
-        self._process, *self._streams = self._start(program, folder)
+        self._process, *self._streams = self._start(program, directory)
         self._readers = [
             threading.Thread(target=self._collect, args=(stream, into), daemon=True)
             for stream, into in zip(self._streams, (self.lines, self.errors), strict=True)
@@ -43,14 +43,14 @@ class Running:
         for reader in self._readers:
             reader.start()
 
-    def _start(self, program: Program, folder: Path) -> tuple[subprocess.Popen[str] | Forked, IO[str], IO[str]]:
-        environment = program.environment_in(folder)
+    def _start(self, program: Program, directory: Path) -> tuple[subprocess.Popen[str] | Forked, IO[str], IO[str]]:
+        environment = program.environment_in(directory)
         if program.is_prepared:
-            return prepared.start(folder / "work", environment, self.arguments, program.namespace, module=program.module)
+            return prepared.start(directory / "work", environment, self.arguments, program.namespace, module=program.module)
         process = subprocess.Popen(
             [*program.command, *self.arguments],
             env=environment,
-            cwd=folder / "work",
+            cwd=directory / "work",
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

@@ -1,4 +1,4 @@
-"""A server whose gossip, consensus and catalog each have an address and a data folder of their own."""
+"""A server whose gossip, consensus and catalog each have an address and a data directory of their own."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ class SplitServer(Deployment):
     """The processes ``gossip`` (with the roles local, dns and gateway), ``consensus`` and ``catalog``, on the three loopback addresses
     ``hosts``. All get the flags ``shared``, which must say how the cluster begins. ``lan`` is the address to join."""
 
-    def __init__(self, folder: Path, node: str, hosts: Sequence[str], *shared: str, ports: Ports | None = None) -> None:
+    def __init__(self, directory: Path, node: str, hosts: Sequence[str], *shared: str, ports: Ports | None = None) -> None:
         ports, door_port = ports or Ports.free(), free_port()
         self.hosts = dict(zip(PARTS, hosts, strict=True))
-        self.folders = {part: folder / part for part in PARTS}
+        self.directories = {part: directory / part for part in PARTS}
         self.doors = {part: f"{host}:{door_port}" for part, host in self.hosts.items()}
         self.lan = f"{hosts[0]}:{ports.serf_lan}"
         self.server_address = f"{self.hosts['consensus']}:{ports.server}"
         self.shared = [f"-node={node}", STABLE_LEADER, *ports.flags(), *shared]
         commands = {part: self.command(part) for part in PARTS}
-        super().__init__(folder, node, ports, commands, self.folders["gossip"], hosts[0], hosts[0])
+        super().__init__(directory, node, ports, commands, self.directories["gossip"], hosts[0], hosts[0])
 
     def command(self, part: str, without: str = "") -> list[str]:
         """The arguments of a process. ``without`` names a flag to leave out, such as ``-catalog``."""
         host = self.hosts[part]
         begin = ["agent", "-server", "-roles=gossip,local,dns,gateway", f"-client={host}"] if part == "gossip" else [part]
-        own = [f"-data-dir={self.folders[part]}", f"-bind={host}", f"-advertise={host}", f"-grpc-addr={self.doors[part]}"]
+        own = [f"-data-dir={self.directories[part]}", f"-bind={host}", f"-advertise={host}", f"-grpc-addr={self.doors[part]}"]
         others = [f"-{other}={door}" for other, door in self.doors.items() if other != part]
         return [each for each in (*begin, *own, *others, *self.shared) if each.partition("=")[0] != without]
 

@@ -22,26 +22,26 @@ def reason_against() -> str:
 
 
 class Volume:
-    """Mounts a new file system on the empty ``folder``. The caller unmounts it, which frees its device and its space."""
+    """Mounts a new file system on the empty ``directory``. The caller unmounts it, which frees its device and its space."""
 
-    def __init__(self, folder: Path, size_bytes: int) -> None:
-        image = folder.with_suffix(".ext4")
+    def __init__(self, directory: Path, size_bytes: int) -> None:
+        image = directory.with_suffix(".ext4")
         with image.open("xb") as file:
             file.truncate(size_bytes)
         subprocess.run(["mkfs.ext4", "-q", "-m0", "-b4096", "-N1024", "-O", "^has_journal", image], check=True, timeout=60)
-        subprocess.run(["mount", "-o", "loop,nobarrier", image, folder], check=True, timeout=60)
+        subprocess.run(["mount", "-o", "loop,nobarrier", image, directory], check=True, timeout=60)
         image.unlink()
-        (folder / "lost+found").rmdir()
-        folder.chmod(0o700)
-        self._folder = folder
+        (directory / "lost+found").rmdir()
+        directory.chmod(0o700)
+        self._directory = directory
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:
         """Makes every change of a file wait, also in code that is not Python."""
-        assert self._folder.is_mount(), "fsfreeze would hit the machine's own file system"
+        assert self._directory.is_mount(), "fsfreeze would hit the machine's own file system"
         pipe = subprocess.PIPE
-        with subprocess.Popen(["bash", "-c", FREEZER], cwd=self._folder, stdin=pipe, stdout=pipe, start_new_session=True) as freezer:
+        with subprocess.Popen(["bash", "-c", FREEZER], cwd=self._directory, stdin=pipe, stdout=pipe, start_new_session=True) as freezer:
             assert freezer.stdout is not None
-            assert freezer.stdout.readline(), f"{self._folder} could not be frozen"
+            assert freezer.stdout.readline(), f"{self._directory} could not be frozen"
             yield
-        assert freezer.returncode == 0, f"{self._folder} could not be thawed"
+        assert freezer.returncode == 0, f"{self._directory} could not be thawed"

@@ -78,16 +78,22 @@ def test_answers_have_the_documented_form(shared_dev: Deployment) -> None:
 
 @pytest.mark.interop("etcd", "etcdctl")
 def test_keys_were_what_etcd_says_that_they_were(shared_dev: Deployment, tmp_path: Path) -> None:
-    """etcd refuses a transaction that writes a key twice, so each operation of one has a folder of its own."""
+    """etcd refuses a transaction that writes a key twice, so each operation of one has a directory of its own."""
     api, rng, moments = shared_dev.api, random.Random(1), []
     done(api, "PUT", f"{PREFIXES}/e/?keep=1000")
     with etcd.started(etcd.Etcd(tmp_path, 1)) as cluster, httpx.Client(base_url=cluster.members[0].url, trust_env=False) as theirs:
         for _ in range(sized(150, full=1500)):
             ours, success, fails = [], [], rng.random() < 0.1
-            for folder in rng.sample("abc", rng.choice([1, 1, 2, 3])):
-                verb, key, value = rng.choice(["set"] * 4 + ["delete", "delete-tree"]), f"e/{folder}/{rng.randrange(4)}", rng.choice("xyz")
+            for directory in rng.sample("abc", rng.choice([1, 1, 2, 3])):
+                verb, key, value = (
+                    rng.choice(["set"] * 4 + ["delete", "delete-tree"]),
+                    f"e/{directory}/{rng.randrange(4)}",
+                    rng.choice("xyz"),
+                )
                 ours.append({"KV": {"Verb": verb, "Key": key[:-1] if verb == "delete-tree" else key, "Value": encoded(value)}})
-                ends = {"key": encoded(key[:-1]), "range_end": encoded(f"e/{folder}0")} if verb == "delete-tree" else {"key": encoded(key)}
+                ends = (
+                    {"key": encoded(key[:-1]), "range_end": encoded(f"e/{directory}0")} if verb == "delete-tree" else {"key": encoded(key)}
+                )
                 success.append({"requestPut": {**ends, "value": encoded(value)}} if verb == "set" else {"requestDeleteRange": ends})
             ours += [{"KV": {"Verb": "check-index", "Key": "e/none", "Index": 1}}] if fails else []
             compare = [{"key": encoded("e/none"), "target": "MOD", "mod_revision": 1}] if fails else []
@@ -110,9 +116,9 @@ def agreed(servers: Site) -> Any:
     return expected[0]
 
 
-def use_through_an_old_client(servers: Site, old: Program, folder: Path) -> None:
+def use_through_an_old_client(servers: Site, old: Program, directory: Path) -> None:
     first = servers.machines[0]
-    client = Machine(servers, "old", f"{NETWORK}.9", folder / "old").start(f"-retry-join={first.lan}", program=old)
+    client = Machine(servers, "old", f"{NETWORK}.9", directory / "old").start(f"-retry-join={first.lan}", program=old)
     try:
         index = eventually(lambda: done(client.api, "PUT", "/v1/kv/c/old", 1), 30, "a write through the old client")
         assert done(first.api, "PUT", "/v1/kv/c/old", 2) == index_of(client.api.get(f"/v1/kv/c/old?index={index}"))

@@ -61,8 +61,8 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     fleet.add_client("client")
     for node in fleet.nodes.values():
         node.commands["agent"].append(RAISED)
-    (fleet.folder / "plain.hcl").write_text("")
-    fleet.add_server("plain", f"-config-file={fleet.folder / 'plain.hcl'}")
+    (fleet.directory / "plain.hcl").write_text("")
+    fleet.add_server("plain", f"-config-file={fleet.directory / 'plain.hcl'}")
     with fleet.running():
         yield fleet
 
@@ -76,7 +76,7 @@ def test_a_server_proposes_only_what_its_setting_allows_but_applies_everything(f
     assert put(plain, "a", B[:600_000]).status_code == 413
     with grpc.insecure_channel(plain.grpc_address) as channel, pytest.raises(grpc.RpcError, match="kv_max_value_size of server plain"):
         keys_pb2_grpc.KeyValueServiceStub(channel).PutKey(keys_pb2.PutKeyRequest(key=b"a", value=B), timeout=60)
-    (fleet.folder / "plain.hcl").write_text(RAISED.removeprefix("-hcl="))
+    (fleet.directory / "plain.hcl").write_text(RAISED.removeprefix("-hcl="))
     assert plain.api.put("/v1/agent/reload").status_code == 200
     assert put(plain, "a", B[:600_000]).text == "true"
     assert stats(fleet.leader())["term"] == term

@@ -27,7 +27,7 @@ class Cluster:
     def __init__(self, site: Site, datacenter: str, size: int, mode: str) -> None:
         self.site = site
         self.datacenter = datacenter
-        self.secrets = site.folder / "secrets"
+        self.secrets = site.directory / "secrets"
         names = [f"s{number}" for number in range(1, size + 1)]
         self.splits = [SecureSplit(site, name) for name in names] if mode == "split" else []
         self.servers = [each.front for each in self.splits] or [site.machine(name) for name in names]

@@ -31,7 +31,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 
 def audit_log(cluster: Cluster) -> str:
-    return "".join(file.read_text() for file in sorted(cluster.site.folder.rglob("audit*.json")))
+    return "".join(file.read_text() for file in sorted(cluster.site.directory.rglob("audit*.json")))
 
 
 def audited(cluster: Cluster, name: str) -> list[tuple[str, str]]:

@@ -13,7 +13,7 @@ import pytest
 
 from rostra.agent.admission.exchange import AdmitLink, ask
 from rostra.agent.tls.authority import key_digest, make_key, public_part, read_public_key
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.admission.invitation import read_link_invitation
 from rostra.common.listener.link_rules import LINK_METHODS, ONLY_DISCOVERY
 from rostra.common.listener.who_may_call import ROWS
@@ -76,7 +76,7 @@ class DirectReader:
         """With ``node``, uses that node's certificate instead."""
         credentials = self.credentials
         if node is not None:
-            own = AdmissionFolder(node.data)
+            own = AdmissionDirectory(node.data)
             credentials = grpc.ssl_channel_credentials(self.authority, own.key.read_bytes(), own.certificate.read_bytes())
         return grpc.secure_channel(address, credentials, [("grpc.ssl_target_name_override", SERVER_NAME), ("grpc.enable_http_proxy", 0)])
 

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.interop.stack.isolation import in_namespaces, own_folder
+from tests.interop.stack.isolation import in_namespaces, own_directory
 from tests.process.cluster.acl_cluster import ACL, MANAGEMENT
 from tests.process.harness.machines import servers_in, site_in
 from tests.support.waiting import eventually
@@ -52,7 +52,7 @@ def drain(machine, server):
 @pytest.mark.parametrize("mode", [pytest.param("open", marks=pytest.mark.ci), "secure"])
 @isolated
 def test_a_client_restarts_and_drains_and_stores_that_later(mode):
-    with site_in(own_folder()) as site:
+    with site_in(own_directory()) as site:
         server = site.first("server") if mode == "secure" else site.server("server")
         client = site.machine("client", f"-invite={server.invite()}" if mode == "secure" else f"-retry-join={server.lan}")
         mount_small_disk(client, "8m")
@@ -76,7 +76,7 @@ def test_a_client_restarts_and_drains_and_stores_that_later(mode):
 
 @isolated
 def test_a_server_is_drained_through_another_one_and_sends_its_own_changes_later():
-    with servers_in(own_folder(), flags=[ACL]) as site:
+    with servers_in(own_directory(), flags=[ACL]) as site:
         site.token = MANAGEMENT
         full, other, _ = site.machines
         mount_small_disk(full, "200m")

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from tests.interop.stack.isolation import in_namespaces, own_folder
+from tests.interop.stack.isolation import in_namespaces, own_directory
 from tests.process.harness.machines import Site
 from tests.process.harness.program import this_rostra
 from tests.process.harness.running import Running
@@ -29,15 +29,15 @@ HOSTS = """
 
 
 def replace_in_etc(name, text):
-    (own_folder() / name).write_text(text)
-    subprocess.run(["mount", "--bind", own_folder() / name, f"/etc/{name}"], check=True)
+    (own_directory() / name).write_text(text)
+    subprocess.run(["mount", "--bind", own_directory() / name, f"/etc/{name}"], check=True)
 
 
 @pytest.mark.ci
 @isolated
 def test_a_grpc_check_probes_the_host_that_it_names():
     replace_in_etc("hosts", HOSTS)
-    with Site(own_folder()) as site:
+    with Site(own_directory()) as site:
         agent = site.agent("a", "-dev", '-hcl=addresses { grpc = "127.0.0.1 127.0.0.11 127.0.0.12" }')
         expected = {"dead-1": "critical", "test-1": "passing", "dns": "passing", "both": "passing", "[::]": "passing", "": "passing"}
         for host in expected:
@@ -56,12 +56,12 @@ def test_a_grpc_check_probes_the_host_that_it_names():
 @isolated
 def test_a_gateway_connects_to_the_catalog_that_it_names(name):
     replace_in_etc("hosts", HOSTS)
-    with Site(own_folder()) as site:
+    with Site(own_directory()) as site:
         for node, host in (("prod", "127.0.0.11"), ("test", "127.0.0.12")):
             site.agent(node, "-dev", f"-grpc-addr={host}:8513", host=host)
         gateway = site.machine("gateway")
         flags = [f"-catalog={name}:8513", f"-client={gateway.host}", *site.ports.flags("http", "grpc")]
-        gateway.processes.append(Running(this_rostra(), site.folder, ["gateway", *flags]))
+        gateway.processes.append(Running(this_rostra(), site.directory, ["gateway", *flags]))
         nodes = eventually(lambda: gateway.api.get("/v1/catalog/nodes").json(), LIMIT_S)
         assert [each["Node"] for each in nodes] == ["test"]
 
@@ -82,7 +82,7 @@ def test_a_lookup_without_a_response_delays_no_shutdown(command):
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind(("127.0.0.1", 53))
         silent.settimeout(LIMIT_S)
-        process = Running(this_rostra(), own_folder(), command)
+        process = Running(this_rostra(), own_directory(), command)
         try:
             while b"slow" not in silent.recv(512):
                 pass

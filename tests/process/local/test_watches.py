@@ -103,9 +103,9 @@ def test_handlers_get_what_they_get_from_consul(tmp_path: Path) -> None:
     ours, theirs = Handlers(tmp_path / "ours"), Handlers(tmp_path / "theirs")
     ours.write()
     theirs.write()
-    with dev_consul(theirs.folder, theirs.flag) as consul:
+    with dev_consul(theirs.directory, theirs.flag) as consul:
         expected = inputs_of_each_type(consul, theirs)
-    with started(dev_agent(ours.folder, ours.flag)) as agent:
+    with started(dev_agent(ours.directory, ours.flag)) as agent:
         found = inputs_of_each_type(agent, ours)
     for name, inputs in expected.items():
         assert has_all_of(found[name], inputs), (name, found[name], inputs)

@@ -13,11 +13,11 @@ LIMIT_S = 900
 MARKS = [pytest.mark.process, pytest.mark.timeout(LIMIT_S + 20), pytest.mark.interop("unshare", "ip")]
 
 
-def play(folder, mode, steps, module="recoveries", package=__package__):
+def play(directory, mode, steps, module="recoveries", package=__package__):
     if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("namespaces of our own are not allowed here")
     with TemporaryDirectory(dir="/tmp") as volumes:  # short enough for socket paths
-        environment = Program([]).environment_in(folder) | {"TMPDIR": volumes}
-        done = prepared.run(folder, environment, [str(folder), mode, *steps], LIMIT_S, module=f"{package}.{module}")
+        environment = Program([]).environment_in(directory) | {"TMPDIR": volumes}
+        done = prepared.run(directory, environment, [str(directory), mode, *steps], LIMIT_S, module=f"{package}.{module}")
     print(done.stdout.decode(), done.stderr.decode()[-5000:])
     assert done.returncode == 0

@@ -98,7 +98,7 @@ class Operator(play.Player):
     def play(self, page):
         self._name_hosts()
         super().play(page)
-        token = re.search(r"CONSUL_HTTP_TOKEN=['\"]?([\w-]+)", (self._folder / "secrets/admin.env").read_text())[1]
+        token = re.search(r"CONSUL_HTTP_TOKEN=['\"]?([\w-]+)", (self._directory / "secrets/admin.env").read_text())[1]
         self.traffic = traffic = Traffic(token)
         for host in (f"{kind}-{number}" for kind in KINDS for number in (1, 2)):
             self._wait_for(host)

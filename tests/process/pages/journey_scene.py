@@ -101,9 +101,9 @@ class Traveller(play.Player):
         for number in range(1, self._count + 1):
             settings = settings_of(step if step != GROWN else "containers" if number == 1 else "three servers")
             lines = [re.sub(r"-1(\.key)?$", rf"-{number}\1", f"{name}={value}") for name, value in settings.items()]
-            (folder := self._folder / str(number)).mkdir()
-            (folder / "rostra.env").write_text("\n".join(lines) + "\n")
-            (folder / "secrets").symlink_to("../secrets")
+            (directory := self._directory / str(number)).mkdir()
+            (directory / "rostra.env").write_text("\n".join(lines) + "\n")
+            (directory / "secrets").symlink_to("../secrets")
             validate = f"(cd {number}; set -a; . ./rostra.env; rostra validate -quiet {'-services' * (step == 'development')})"
             self._do(Step("try", 0, validate, machines=(self._host("gateway", number),)), "")
             for role in reversed(FIVE):
@@ -134,7 +134,7 @@ class Traveller(play.Player):
 
     def _journey(self, dns, direct):
         [definition] = [each.text for each in blocks(GUIDE.parents[2] / "tutorial.md") if each.language == "hcl"]
-        (self._folder / "web.hcl").write_text(definition)
+        (self._directory / "web.hcl").write_text(definition)
         dig = f"dig @{dns} -p 8600 +short"
         seen = {"status": self._type("rostra status", until="is well").splitlines()[0]}
         name, address, *seen["member"] = self._type("rostra members | grep server-1").split()

@@ -15,7 +15,7 @@
     <!-- only shown: REASON -->   a block that cannot be run here
 
 ``on MACHINE``, or ``on MACHINE, MACHINE``, after the first words says on which machines of several, one after the other. With ``stop``
-and ``kill`` it can take the place of the text. All machines have the same working folder, and the same /var/lib/shared.
+and ``kill`` it can take the place of the text. All machines have the same working directory, and the same /var/lib/shared.
 """
 
 from __future__ import annotations

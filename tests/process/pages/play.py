@@ -1,6 +1,6 @@
-"""Does what a page says. The arguments are PAGE FOLDER, and the tests' fork server has forked the process. The network, the host name and
-the processes are a namespace of its own, so default ports are free and nothing outlives it. What it did goes to standard output. The first
-thing that does not come out as the page says ends it with exit code 1.
+"""Does what a page says. The arguments are PAGE Directory, and the tests' fork server has forked the process. The network, the host name
+and the processes are a namespace of its own, so default ports are free and nothing outlives it. What it did goes to standard output. The
+first thing that does not come out as the page says ends it with exit code 1.
 
 An agent that a page starts as ``rostra`` is forked, too, because most of what a start costs are its imports. Commands that end are the
 installed ones, and so is the agent of README.md, which starts ``.venv/bin/rostra``."""
@@ -74,15 +74,15 @@ class Started:
 class Player:
     """The reader."""
 
-    def __init__(self, folder: Path, requests: socket.socket) -> None:
+    def __init__(self, directory: Path, requests: socket.socket) -> None:
         self._requests = requests
-        self._state = folder / "shell"
-        self._logs = folder / "logs"
+        self._state = directory / "shell"
+        self._logs = directory / "logs"
         self._logs.mkdir()
-        work = folder / "work"
+        work = directory / "work"
         self._state.write_text("")
         self._state.with_name("shell.cwd").write_text(f"{work}\n")
-        self._machines = Machines(folder / "shared")
+        self._machines = Machines(directory / "shared")
         self._started: list[Started] = []
         self._before: Step | None = None
 
@@ -116,8 +116,8 @@ class Player:
                 for machine in step.machines:
                     self._try(step, machine, expected, time.monotonic() + SOON_S * (step.kind == "try until"))
             case "file":
-                (self._folder / step.name).parent.mkdir(parents=True, exist_ok=True)
-                (self._folder / step.name).write_text(step.text)
+                (self._directory / step.name).parent.mkdir(parents=True, exist_ok=True)
+                (self._directory / step.name).write_text(step.text)
             case "stop":
                 self._end(step, signal.SIGINT)
             case "kill":
@@ -131,7 +131,7 @@ class Player:
                 pass  # the first was seen to when the step before was done, the other before the page began
 
     @property
-    def _folder(self) -> Path:
+    def _directory(self) -> Path:
         return Path(self._state.with_name("shell.cwd").read_text().strip())
 
     def _script(self, commands: str) -> str:
@@ -195,7 +195,7 @@ class Player:
 
 def without_installing(commands: str) -> str:
     """The commands but for those that install rostra: there is no network here, and that a wheel installs is a test of its own. The
-    folder of a page has the tests' environment as its ``.venv``."""
+    directory of a page has the tests' environment as its ``.venv``."""
     return "\n".join(" && ".join(_kept(line.split(" && "))) for line in commands.splitlines())
 
 
@@ -223,9 +223,9 @@ def enter_terminal(request: Mapping[str, Any]) -> None:
 
 
 def main(reader: type[Player] = Player) -> int:
-    page, folder = map(Path, sys.argv[1:])
+    page, directory = map(Path, sys.argv[1:])
     enter_own()
-    player = reader(folder, start_fork_server())
+    player = reader(directory, start_fork_server())
     try:
         player.play(page)
     except Refuted as error:

@@ -47,8 +47,8 @@ def _wait_for(deployment: Deployment, path: str) -> None:
 
 
 @contextmanager
-def with_acls(folder: Path, layout: Callable[..., Deployment], random: Random, ledger: Ledger) -> Iterator[Comparison]:
-    deployments = [layout(folder / name, _ACL, _SAME_ID, node=NODE) for name in "ab"]
+def with_acls(directory: Path, layout: Callable[..., Deployment], random: Random, ledger: Ledger) -> Iterator[Comparison]:
+    deployments = [layout(directory / name, _ACL, _SAME_ID, node=NODE) for name in "ab"]
     with _running(deployments, random, ledger) as comparison:
         for deployment in deployments:
             _wait_for(deployment, "/v1/status/leader")
@@ -62,8 +62,8 @@ def with_acls(folder: Path, layout: Callable[..., Deployment], random: Random, l
 
 
 @contextmanager
-def with_admission(folder: Path, random: Random, ledger: Ledger) -> Iterator[Comparison]:
-    deployments = [durable_agent(folder / name, "-init", f"-admission-port={free_port(HOST)}", node=NODE) for name in "cd"]
+def with_admission(directory: Path, random: Random, ledger: Ledger) -> Iterator[Comparison]:
+    deployments = [durable_agent(directory / name, "-init", f"-admission-port={free_port(HOST)}", node=NODE) for name in "cd"]
     for deployment in deployments:
         deployment.commands["agent"].remove("-bootstrap")
     with _running(deployments, random, ledger) as comparison:
@@ -87,20 +87,20 @@ def _admin_token(deployment: Deployment) -> str:
 
 
 @contextmanager
-def clients_of(folder: Path, servers: Comparison) -> Iterator[Comparison]:
+def clients_of(directory: Path, servers: Comparison) -> Iterator[Comparison]:
     """Starts two client agents that have not joined yet."""
     deployments = []
     for name in "ef":
         ports = Ports.free()
         command = [
             "agent",
-            f"-data-dir={folder / name / 'data'}",
+            f"-data-dir={directory / name / 'data'}",
             f"-bind={HOST}",
             "-node=guest",
             f"-node-id={_CLIENT_ID}",
             _ACL,
             *ports.flags(),
         ]
-        deployments.append(Deployment(folder / name, "guest", ports, {"agent": command}))
+        deployments.append(Deployment(directory / name, "guest", ports, {"agent": command}))
     with _running(deployments, servers.twins.random, servers.ledger) as clients:
         yield Comparison(servers.twins.through(clients.twins.first, clients.twins.second), servers.ledger)

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 import grpc
 import pytest
 
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.v1.agentless_pb2 import ReportReplicaRequest
 from rostra.v1.agentless_pb2_grpc import AgentlessServiceStub
 from tests.process.admission.replicas import serves, start_replica
@@ -224,12 +224,14 @@ def test_only_an_admitted_replica_slows_the_clock_and_a_clean_stop_does_not(tmp_
         replica.stop()
         slowed_s = metric(server.api, "rostra_catalog_agentless_slowed_seconds_total")
 
-        folder = AdmissionFolder(client.data)
-        credentials = grpc.ssl_channel_credentials(*(each.read_bytes() for each in (folder.authority, folder.key, folder.certificate)))
+        directory = AdmissionDirectory(client.data)
+        credentials = grpc.ssl_channel_credentials(
+            *(each.read_bytes() for each in (directory.authority, directory.key, directory.certificate))
+        )
         options = [("grpc.ssl_target_name_override", "server.dc1.consul")]
         with grpc.secure_channel(f"{server.host}:{site.ports.server}", credentials, options) as channel:
             report = ReportReplicaRequest(replica={"name": name, "is_gateway": True}, keeps_pace=True, delay_ms=9000)
-            for token in ("", folder.read_papers().token):
+            for token in ("", directory.read_papers().token):
                 assert not AgentlessServiceStub(channel).ReportReplica(report, metadata=[("x-consul-token", token)]).expects_pace
         time.sleep(3)
         assert metric(server.api, "rostra_catalog_agentless_slowed_seconds_total") == slowed_s > 3

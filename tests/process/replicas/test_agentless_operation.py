@@ -36,7 +36,7 @@ def register(replica, client, **service):
 
 
 def run(agent, *words):
-    return agent.program.run(agent.folder, *words, env={"CONSUL_HTTP_ADDR": agent.http_address})
+    return agent.program.run(agent.directory, *words, env={"CONSUL_HTTP_ADDR": agent.http_address})
 
 
 def test_the_runner_probes_its_loopback_only_for_its_own_host(pair):

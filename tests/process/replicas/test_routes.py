@@ -51,7 +51,7 @@ def test_it_answers_like_its_server_and_is_neither_node_nor_member(server, repli
     for path, field in (("catalog/nodes?near=_agent", "Node"), ("coordinate/nodes", "Node"), ("agent/members", "Name")):
         assert [each[field] for each in replica.api.get(f"/v1/{path}").json()] == ["solo"]
     assert replica.dns.addresses("solo.node.consul") == ["127.0.0.1"]
-    assert [path for path in replica.folder.rglob("*") if path.is_file()] == []
+    assert [path for path in replica.directory.rglob("*") if path.is_file()] == []
 
 
 def test_it_describes_itself(replica):
@@ -70,7 +70,7 @@ def test_a_session_without_a_node_uses_the_virtual_node(replica):
 def test_commands_work_through_it(replica):
     assert "solo" in replica.cli("members")
     assert "held" in replica.cli("lock", "jobs/one", "echo held")
-    assert "Saved" in replica.cli("snapshot", "save", str(replica.folder.parent / "replica.snap"))
+    assert "Saved" in replica.cli("snapshot", "save", str(replica.directory.parent / "replica.snap"))
     eventually(lambda: "is well" in replica.cli("status"), 20)
     assert "disk" not in [each["subject"] for each in replica.api.get("/v1/console/status").json()["verdicts"]]
 

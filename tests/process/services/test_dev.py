@@ -30,7 +30,7 @@ def services(tmp_path):
 
 def wait_until_healthy(services):
     command = ("status", f"-http-addr={services.http_address}")
-    eventually(lambda: services.program.run(services.folder, *command).returncode == 0, SOON_S, "status passes")
+    eventually(lambda: services.program.run(services.directory, *command).returncode == 0, SOON_S, "status passes")
 
 
 def test_a_service_names_the_command_that_it_waits_for(services):
@@ -67,7 +67,7 @@ def test_only_a_restart_of_consensus_loses_data_and_nothing_outlasts_all_five(se
 def test_a_second_gossip_process_runs_beside_the_first(services, request):
     services.bring_back("gossip")
     flags = ["-node=second", f"-join={services.address}:8301", *Ports.free().flags("serf_lan", "serf_wan")]
-    second = Running(services.program, services.folder, ["gossip", "-dev", *flags])
+    second = Running(services.program, services.directory, ["gossip", "-dev", *flags])
     request.addfinalizer(second.kill)
     eventually(lambda: len(call(f"{services.address}:8511", "GossipService/ListMembers").members) == 2, SOON_S)
 

@@ -28,7 +28,7 @@ def test_a_dead_instance_stays_out_of_dns_until_local_returns(tmp_path):
 
         def start_local():
             flags = [f"-data-dir={tmp_path / 'local'}", f"-gossip={address}", f"-config-file={tmp_path / 'services.json'}", *site.flags]
-            client.processes.append(Running(site.program, site.folder, ["local", *flags]))
+            client.processes.append(Running(site.program, site.directory, ["local", *flags]))
             return client.process
 
         def health():

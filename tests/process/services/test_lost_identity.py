@@ -29,18 +29,18 @@ def site(tmp_path):
         yield Site(tmp_path, stack)
 
 
-def apart(site, folder, name, *flags, roles=ROLES, spans_hosts=True):
+def apart(site, directory, name, *flags, roles=ROLES, spans_hosts=True):
     """Only gossip has the node's name. In a configuration that spans hosts, each process is also given its own address."""
     ports = Ports.free()
     doors = {role: f"127.0.0.1:{free_port()}" for role in roles if role not in ("dns", "gateway")}
 
     def command(role):
-        own = [f"-data-dir={folder / name / role}", *([f"-grpc-addr={doors[role]}"] if role in doors else [])]
+        own = [f"-data-dir={directory / name / role}", *([f"-grpc-addr={doors[role]}"] if role in doors else [])]
         others = [f"-{other}={door}" for other, door in doors.items() if spans_hosts or (role != "gossip" and other != role)]
         named = [f"-node={name}"] if role == "gossip" else []
         return [role, *named, *own, *others, "-bind=127.0.0.1", STABLE_LEADER, *ports.flags(), *flags]
 
-    return site.keep(Deployment(folder / name, name, ports, {role: command(role) for role in roles}))
+    return site.keep(Deployment(directory / name, name, ports, {role: command(role) for role in roles}))
 
 
 def node_id(node):
@@ -49,7 +49,7 @@ def node_id(node):
 
 def lose_gossip(node):
     node.running["gossip"].kill()
-    shutil.rmtree(node.folder / "gossip")
+    shutil.rmtree(node.directory / "gossip")
     node.start_one("gossip")
 
 
@@ -81,12 +81,12 @@ def test_gossip_gets_the_node_id_back_from_the_raft_log(site, tmp_path, spans_ho
     server = apart(site, tmp_path, "first", "-server", "-bootstrap", spans_hosts=spans_hosts)
     server.start()
     former = node_id(server)
-    eventually(lambda: '"has_log":true' in (server.folder / "consensus/consensus.identity").read_text(), SOON_S)
+    eventually(lambda: '"has_log":true' in (server.directory / "consensus/consensus.identity").read_text(), SOON_S)
     if spans_hosts:
         server.kill()
         server.node, server.commands["gossip"][1] = "second", "-node=second"
         server.start()
-        stored = [server.folder / role / f"{role}.identity" for role in ROLES[1:]]
+        stored = [server.directory / role / f"{role}.identity" for role in ROLES[1:]]
         eventually(lambda: all('"second"' in file.read_text() for file in stored), SOON_S, "each process has stored the name")
     session = server.api.put("/v1/session/create").json()["ID"]
     assert server.api.put(f"/v1/kv/lock?acquire={session}").json() is True
@@ -98,7 +98,7 @@ def test_gossip_gets_the_node_id_back_from_the_raft_log(site, tmp_path, spans_ho
         server.wait_until_live("gossip")
         server.bring_back("catalog")  # with gossip's new ID
     server.start(2 * SOON_S)
-    eventually(lambda: (server.folder / "gossip/node-id").read_text().strip() == former, SOON_S, "gossip has the former ID")
+    eventually(lambda: (server.directory / "gossip/node-id").read_text().strip() == former, SOON_S, "gossip has the former ID")
     follows_checks(server, server)
     assert node_id(server) == former
     assert others == "start later" or server.api.get("/v1/kv/lock").json()[0]["Session"] == session
@@ -117,7 +117,7 @@ def test_a_supervised_gossip_takes_the_id_without_an_exit_because_its_directory_
         heard = []
 
         def is_ready_with_former_id():
-            has_id = (server.folder / "gossip/node-id").read_text().strip() == former
+            has_id = (server.directory / "gossip/node-id").read_text().strip() == former
             with suppress(BlockingIOError):
                 while True:
                     heard.append((has_id, manager.recv(4096).decode()))
@@ -146,7 +146,7 @@ def test_a_gossip_with_another_configured_id_exits_and_the_server_keeps_serving(
 def test_a_removed_token_does_not_return_while_gossip_is_down(site, tmp_path):
     server = apart(site, tmp_path, "server", "-server", "-bootstrap", ACL, f'-hcl=acl {{ tokens {{ default = "{SECRET}" }} }}')
     server.start()
-    eventually(lambda: (server.folder / "gateway/gateway.identity").exists(), SOON_S)
+    eventually(lambda: (server.directory / "gateway/gateway.identity").exists(), SOON_S)
     assert server.api.put("/v1/agent/token/default", {"Token": ""}).is_success
     assert server.api.put("/v1/kv/key").status_code == 403
 
@@ -162,7 +162,7 @@ def test_a_removed_token_does_not_return_while_gossip_is_down(site, tmp_path):
 def test_the_process_that_runs_a_leave_forgets_the_cluster_too(site, tmp_path):
     server = apart(site, tmp_path, "server", "-server", "-bootstrap")
     server.start()
-    stored = [server.folder / role / f"{role}.identity" for role in ROLES[1:]]
+    stored = [server.directory / role / f"{role}.identity" for role in ROLES[1:]]
     eventually(lambda: all(json.loads(file.read_text())["cluster"] for file in stored), SOON_S)
     server.cli("leave")
     for process in server.running.values():

@@ -62,7 +62,7 @@ def reload(node, values):
         for each in tables:
             table = table.setdefault(each, {})
         table[name] = value
-    (node.folder / "reloaded.json").write_text(json.dumps(document))
+    (node.directory / "reloaded.json").write_text(json.dumps(document))
     with grpc.insecure_channel(node.grpc_address) as channel:
         response = AgentServiceStub(channel).Reload(ReloadRequest(), timeout=stretched(SOON_S))
     return set(response.applied), set(response.needs_restart)
@@ -70,9 +70,9 @@ def reload(node, values):
 
 @pytest.fixture(scope="module", params=[durable_agent, six_processes])
 def running(request, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("reload")
-    (folder / "reloaded.json").write_text("{}")
-    deployment = request.param(folder, ALL_READERS, f"-config-file={folder}/reloaded.json")
+    directory = tmp_path_factory.mktemp("reload")
+    (directory / "reloaded.json").write_text("{}")
+    deployment = request.param(directory, ALL_READERS, f"-config-file={directory}/reloaded.json")
     try:
         deployment.start()
         yield deployment

@@ -36,7 +36,7 @@ def services(tmp_path):
 
 def status_of(node):
     """Returns the exit code, and the output on one line."""
-    done = node.program.run(node.folder, "status", f"-http-addr={node.http_address}")
+    done = node.program.run(node.directory, "status", f"-http-addr={node.http_address}")
     return done.returncode, " ".join(done.stdout.split())
 
 

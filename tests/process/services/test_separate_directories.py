@@ -22,7 +22,7 @@ def start_apart(machine, *flags, gateway_flags=()):
         port = [f"-grpc-addr={addresses[role]}"] if role in addresses else []
         processes[role] = machine.start("-server", *flags, *port, roles=(role,)).process
     own = [f"-client={machine.host}", f"-data-dir={machine.data}-gateway", *(f"-{role}={each}" for role, each in addresses.items())]
-    processes["gateway"] = Running(site.program, site.folder, ["gateway", *own, *site.flags, *gateway_flags])
+    processes["gateway"] = Running(site.program, site.directory, ["gateway", *own, *site.flags, *gateway_flags])
     machine.processes.append(processes["gateway"])
     return processes
 

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.process, pytest.mark.ci]
 
 
 def run(node, *arguments):
-    return node.program.run(node.folder, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address, "CONSUL_HTTP_TOKEN": node.api.token})
+    return node.program.run(node.directory, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address, "CONSUL_HTTP_TOKEN": node.api.token})
 
 
 @pytest.fixture(params=["open", "secure"])
@@ -44,7 +44,7 @@ def test_everything_works_except_what_needs_local(node):
     assert node.cli("lock", "job", "echo held") == "held\n"
     assert '"consul"' in node.cli("watch", "-type=services")
     assert "leader = true" in node.cli("info")
-    (node.folder / "meta.hcl").write_text('node_meta { rack = "r1" }')
+    (node.directory / "meta.hcl").write_text('node_meta { rack = "r1" }')
     node.cli("reload")
     if node.api.token:  # only a secure node registers itself without local
         eventually(lambda: node.api.get("/v1/catalog/nodes?node-meta=rack:r1").json(), SOON_S)

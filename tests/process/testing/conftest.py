@@ -28,7 +28,7 @@ def launcher() -> Iterator[Launcher]:
 
 @pytest.fixture
 def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, pytestconfig: pytest.Config) -> pytest.Pytester:
-    """A folder whose tests use agents. Of the installed plugins, only rostra's is loaded: the others take a second to import."""
+    """A directory whose tests use agents. Of the installed plugins, only rostra's is loaded: the others take a second to import."""
     filters = [] if pytestconfig.option.strict_deprecations else deprecations.FILTERS
     pytester.makeini(SETTINGS + "".join(f"  {line}\n" for line in filters))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")

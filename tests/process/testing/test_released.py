@@ -81,10 +81,10 @@ def git(*arguments: str) -> str:
     return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True, text=True, check=True).stdout
 
 
-def interface(environment: dict[str, str], folder: Path) -> dict[str, Any]:
+def interface(environment: dict[str, str], directory: Path) -> dict[str, Any]:
     printed = subprocess.run([sys.executable, "-P", INTERFACE], env={**os.environ, **environment}, stdout=subprocess.PIPE, check=True)
     found = json.loads(printed.stdout)
-    assert Path(found["file"]).is_relative_to(folder)
+    assert Path(found["file"]).is_relative_to(directory)
     return found["names"]
 
 

@@ -53,6 +53,6 @@ class started:  # noqa: N801 - it reads as a word
         self._server.api.close()
 
 
-def agent(folder: Path, three: Site, *flags: str) -> Machine:
+def agent(directory: Path, three: Site, *flags: str) -> Machine:
     """A client agent beside the servers."""
-    return Site(folder).machine("client", "-retry-interval=1s", f"-retry-join={three.machines[0].lan}", *flags, host="127.0.0.149")
+    return Site(directory).machine("client", "-retry-interval=1s", f"-retry-join={three.machines[0].lan}", *flags, host="127.0.0.149")

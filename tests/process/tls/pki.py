@@ -13,16 +13,16 @@ from ..harness.program import prepared_rostra
 
 
 class Pki:
-    """A folder in which ``rostra tls`` has been called. Every folder is another authority."""
+    """A directory in which ``rostra tls`` has been called. Every directory is another authority."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.work = folder / "work"
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.work = directory / "work"
         self.tls("ca", "create")
         self.ca_file = self.work / "consul-agent-ca.pem"
 
     def tls(self, *words: str) -> None:
-        done = prepared_rostra().run(self.folder, "tls", *words)
+        done = prepared_rostra().run(self.directory, "tls", *words)
         assert done.returncode == 0, done.stderr
 
     def make(self, kind: str = "server", *flags: str) -> tuple[Path, Path]:

@@ -41,7 +41,7 @@ class Secure:
         self.url = f"https://{HOST}:{self.https}"
 
     def cli(self, *arguments: str, **env: str) -> subprocess.CompletedProcess[str]:
-        return self.node.program.run(self.node.folder, *arguments, env=env)
+        return self.node.program.run(self.node.directory, *arguments, env=env)
 
     def serial(self) -> str:
         """Of the certificate that HTTPS shows to a new connection."""

@@ -42,10 +42,10 @@ SHORT = ("/v1/kv/0/0?stale", "/v1/health/service/s{}?stale", "/v1/kv/{}/?recurse
 class Server:
     """A durable server that runs as a ``counting_agent``."""
 
-    def __init__(self, folder: Path, name: str, *, bootstraps: bool) -> None:
+    def __init__(self, directory: Path, name: str, *, bootstraps: bool) -> None:
         snapshots = f'-hcl=raft_snapshot_threshold = {SNAPSHOT_ENTRIES} raft_snapshot_interval = "1s" raft_trailing_logs = 1'
         no_new_voter = '-hcl=autopilot { server_stabilization_time = "1h" }'
-        self.node = durable_agent(folder, snapshots, no_new_voter, TRUSTING, node=name)
+        self.node = durable_agent(directory, snapshots, no_new_voter, TRUSTING, node=name)
         self.node.commands = {"agent": [flag for flag in self.node.commands["agent"] if bootstraps or flag != "-bootstrap"]}
         self._control_port = free_port(HOST)
         command = [sys.executable, counting_agent.__file__, str(self._control_port), str(self.node.ports.http)]
@@ -125,8 +125,8 @@ def test_a_transaction_that_reads_all_keys(server: Server) -> None:
 
 def test_transactions_with_the_most_writes(server: Server) -> None:
     with server.taking_turns():
-        for folder in range(10):
-            writes = [{"KV": {"Verb": "set", "Key": f"txn/{folder}/{number}", "Value": "dg=="}} for number in range(128)]
+        for directory in range(10):
+            writes = [{"KV": {"Verb": "set", "Key": f"txn/{directory}/{number}", "Value": "dg=="}} for number in range(128)]
             server.ask("PUT", "/v1/txn", json.dumps(writes).encode())
 
 

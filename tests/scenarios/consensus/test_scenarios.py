@@ -29,7 +29,7 @@ FILES = sorted(HERE.glob("*.txt"))
 
 
 def _load_helpers() -> ModuleType:
-    """The cluster of the unit tests; loaded by path, since test folders are no packages of each other."""
+    """The cluster of the unit tests; loaded by path, since test directories are no packages of each other."""
     path = HERE.parents[1] / "unit" / "consensus" / "helpers.py"
     specification = importlib.util.spec_from_file_location("consensus_scenario_helpers", path)
     assert specification is not None

@@ -11,7 +11,7 @@ from functools import partial
 from rostra.agent.admission.exchange import Admit, Renew, ask
 from rostra.agent.admission.proof import signed
 from rostra.agent.tls.authority import public_part
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.admission.invitation import read_invitation
 from rostra.common.model.access import Invitation
 from rostra.common.role_clients.access import AccessClient
@@ -37,9 +37,9 @@ class Outcast:
         self.gossip_keys = set()
         self.authority_keys = set()
         self.is_stolen = False
-        folder = AdmissionFolder(machine.data)
-        self._key = folder.key.read_bytes()
-        self.identities = {machine.name: folder.read_papers().token}
+        directory = AdmissionDirectory(machine.data)
+        self._key = directory.key.read_bytes()
+        self.identities = {machine.name: directory.read_papers().token}
         """The names under which it was admitted, with their tokens."""
         self._others = {}
         """The tokens of other nodes."""
@@ -48,7 +48,7 @@ class Outcast:
 
     def read_disk(self):
         self.gossip_keys |= {*PoolStorage(self.machine.data / "gossip", "lan").load_keys()}
-        if (file := AdmissionFolder(self.machine.data).authority_key).exists():
+        if (file := AdmissionDirectory(self.machine.data).authority_key).exists():
             self.authority_keys.add(file.read_text())
 
     def read_log(self, state):
@@ -70,7 +70,7 @@ class Outcast:
         if not any(accepted[1:]):
             await self._come_again(server)
         for name, token in tuple(self._others.items()):
-            if name in honest and (file := AdmissionFolder(honest[name].data).key).exists():
+            if name in honest and (file := AdmissionDirectory(honest[name].data).key).exists():
                 await self._report(server, name, self._key, token)
                 await self._report(server, name, file.read_bytes(), token)
 

@@ -19,7 +19,7 @@ from rostra.agent.admission.newcomer import LateAdmission
 from rostra.agent.compose.colocated import Colocated
 from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.compose.gossip import pool_configs
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.contexts import show
 from rostra.cli.http_api import Api
 from rostra.cli.http_wire import Connection
@@ -89,9 +89,9 @@ class Agent:
 
     def _build(self, loaded):
         settings = loaded.settings
-        folder, address = DataFolder(Path(settings.server.data_dir), ()), self.machine.address
-        identity = self.identity = Identity(self.machine.name, folder.node_id(), "dc1", address, address, settings.server.enabled)
-        process = self._process = context_for(loaded, identity, folder)
+        directory, address = DataDirectory(Path(settings.server.data_dir), ()), self.machine.address
+        identity = self.identity = Identity(self.machine.name, directory.node_id(), "dc1", address, address, settings.server.enabled)
+        process = self._process = context_for(loaded, identity, directory)
         process.wiring.connect_elsewhere = lambda address, datacenter: self.machine.channel_to(address.partition(":")[0])
         process.wiring.connector.connect = lambda address: self.machine.channel_to(address.partition(":")[0])
         self._control, self._catalog = control_for(process), None
@@ -102,7 +102,7 @@ class Agent:
         self.handlers.add(add_AgentServiceServicer_to_server, self._local)
         parts = [builders.node.build_renewal(process, process.gossip(), self._control.node).role]
         if identity.server:
-            (folder.path / "consensus").mkdir(exist_ok=True)
+            (directory.path / "consensus").mkdir(exist_ok=True)
             self.raft = Raft(self.machine, identity, settings.server.voters_expected, partial(first_index_of, settings))
             self.handlers.add(add_ConsensusServiceServicer_to_server, self.raft)
             if (first := settings.admission.first_tokens) is not None and first.server_invitation:

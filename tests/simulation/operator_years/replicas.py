@@ -24,7 +24,7 @@ class Replica(Machine):
     def __init__(self, site, servers, invitation):
         number = next(site.numbers)
         super().__init__(site, f"r{number}", f"10.1.{number // 250}.{number % 250 + 1}")
-        self.arguments = ["-servers", ",".join(servers), "-invite-file", str(invitation), "-data-dir", str(self.folder)]
+        self.arguments = ["-servers", ",".join(servers), "-invite-file", str(invitation), "-data-dir", str(self.directory)]
         self.reaches_server_port = True
         self.may_exit = False
         """The operator has done something that can end its record."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from datetime import UTC, datetime
 
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.model.access import MANAGEMENT_POLICY, digest
 from rostra.common.model.admission import BEGUN_ANEW
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
@@ -63,7 +63,7 @@ def not_back(machine, leader):
     if agent.raft is not None:
         if agent.raft not in leader.raft.store.log.followers or not agent.raft.store.log.members[agent.raft.store.id].voter:
             return f"{name} does not vote"
-        if AdmissionFolder(machine.data).authority_key.read_text() != secrets.authority_key or not agent.catalog.ready:
+        if AdmissionDirectory(machine.data).authority_key.read_text() != secrets.authority_key or not agent.catalog.ready:
             return f"{name} cannot serve"
     return ""
 

@@ -44,9 +44,9 @@ class Machine:
         self.site = site
         self.name = name
         self.address = address
-        self.folder = site.folder / f"{name}-{next(site.numbers)}"
-        """Has the files that the operator has copied to it, and the data folder."""
-        self.data = self.folder / "data"
+        self.directory = site.directory / f"{name}-{next(site.numbers)}"
+        """Has the files that the operator has copied to it, and the data directory."""
+        self.data = self.directory / "data"
         self.store = Store()
         self.arguments = []
         self.agent = None
@@ -119,7 +119,9 @@ class Site:
 
     def __enter__(self):
         with contextlib.ExitStack() as stack:
-            self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)))
+            self.directory = Path(
+                stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None))
+            )
             self._patch = stack.enter_context(pytest.MonkeyPatch.context())
             self.clock = Clock()
             self.clock.set_task_factory(_task_of_machine)

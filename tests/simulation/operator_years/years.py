@@ -78,8 +78,8 @@ class Years:
         self.outcasts = []
         self.replicas = []
         self.server_flags = []
-        self.secrets = site.folder / "secrets"
-        self.place = site.folder / "backups"
+        self.secrets = site.directory / "secrets"
+        self.place = site.directory / "backups"
         self.key_file = self.secrets / "backup.key"
         self._addresses = dict(ADDRESSES)
         self._holders = []
@@ -609,7 +609,7 @@ class Years:
         for machine in self.machines.values():
             for name, text in self._files.items():
                 if (name == "invite") == (machine.name in CLIENTS):
-                    (machine.folder / name).write_text(text)
+                    (machine.directory / name).write_text(text)
                     self._invitations_on[machine].add(_invitation_in(name, text))
 
     def _file_for(self, name):
@@ -631,9 +631,9 @@ class Years:
     def _install(self, name, *, expect="3", begin=(), is_cut_off=False):
         """Starts a machine with an empty disk."""
         machine = self.machines[name] = Machine(self.site, name, self._addresses[name])
-        machine.folder.mkdir()
+        machine.directory.mkdir()
         self._hand_out()
-        file = machine.folder / self._file_for(name)
+        file = machine.directory / self._file_for(name)
         self._given[machine] = self._given.get(self._files[file.name])
         entry = ("-init-from", str(file), "-bootstrap-expect", expect) if file.name == "cluster.json" else ("-invite-file", str(file))
         machine.arguments = [*self._common_arguments(machine), *(begin or entry)]

@@ -39,7 +39,7 @@ def test_a_change_is_reloaded_once_when_it_has_ended(looks: str, reloads: str) -
     assert "".join(done) == reloads
 
 
-def test_new_files_and_replaced_links_count_but_a_log_in_the_folder_does_not(tmp_path: Path) -> None:
+def test_new_files_and_replaced_links_count_but_a_log_in_the_directory_does_not(tmp_path: Path) -> None:
     def changes() -> bool:
         stamps.append(stamps_of(source_files([], {"ROSTRA_CONFIG_DIR": str(tmp_path)})))
         return stamps[-1] != stamps[-2]

@@ -1,4 +1,4 @@
-"""The settings, the folder and the look-ups of a replica."""
+"""The settings, the directory and the look-ups of a replica."""
 
 import asyncio
 import re
@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from rostra.agent.replica.folder import temporary_folder
+from rostra.agent.replica.directory import temporary_directory
 from rostra.agent.replica.servers import ServersOfReplica
 from rostra.common.model.identity import Identity
 from rostra.config import load
@@ -48,21 +48,21 @@ def test_its_name_is_one_label_that_a_reload_keeps():
     assert re.fullmatch("(a-){27}[0-9a-f]{8}", name)
 
 
-def test_its_folder_is_private_and_only_those_of_dead_replicas_are_removed(tmp_path):
+def test_its_directory_is_private_and_only_those_of_dead_replicas_are_removed(tmp_path):
     living, dead, new = (tmp_path / f"rostra-replica-0000000{number}" for number in range(3))
     other = tmp_path / "rostra-replica-notes"
-    with temporary_folder(living):
-        for folder in (living, dead, other):
-            (folder / "admission").mkdir(parents=True)
-        with temporary_folder(new):
+    with temporary_directory(living):
+        for directory in (living, dead, other):
+            (directory / "admission").mkdir(parents=True)
+        with temporary_directory(new):
             assert new.stat().st_mode & 0o777 == 0o700
             assert set(tmp_path.iterdir()) == {living, new, other}
     assert list(tmp_path.iterdir()) == [other]
 
 
-def test_a_folder_that_cannot_be_made_names_the_flag(tmp_path):
+def test_a_directory_that_cannot_be_made_names_the_flag(tmp_path):
     (tmp_path / "file").touch()
-    with pytest.raises(RostraError, match="-data-dir or TMPDIR"), temporary_folder(tmp_path / "file" / "rostra-replica-00000000"):
+    with pytest.raises(RostraError, match="-data-dir or TMPDIR"), temporary_directory(tmp_path / "file" / "rostra-replica-00000000"):
         pass
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.compose.etcd import _read_password
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.material import read_material, utc_now
 from rostra.client.settings import Settings
 from rostra.config import load
@@ -43,4 +43,4 @@ def test_the_token_of_a_program(tmp_path: Path, encoding: str) -> None:
 
 def test_the_node_id(tmp_path: Path, encoding: str) -> None:
     save(tmp_path / "node-id", f"{UUID}\n", encoding)
-    assert DataFolder(tmp_path, ()).node_id() == UUID
+    assert DataDirectory(tmp_path, ()).node_id() == UUID

@@ -27,8 +27,8 @@ def acl(*, persistence: bool = True, **tokens: str) -> Acl:
     )
 
 
-def kept(folder: Path) -> Any:
-    return json.loads((folder / FILE).read_text())
+def kept(directory: Path) -> Any:
+    return json.loads((directory / FILE).read_text())
 
 
 def test_the_default_token_stands_for_those_that_are_not_set() -> None:
@@ -114,12 +114,12 @@ def test_a_damaged_file_is_an_error_that_names_it(tmp_path: Path, content: str |
 
 
 async def test_a_token_that_cannot_be_stored_is_not_taken(tmp_path: Path) -> None:
-    folder = tmp_path / "data"
-    tokens = AgentTokens(acl(default="d"), folder)
+    directory = tmp_path / "data"
+    tokens = AgentTokens(acl(default="d"), directory)
     with pytest.raises(RostraError, match="nothing was changed"):
         await tokens.set("default", "x")
     assert tokens.for_requests == "d"
-    folder.mkdir()
+    directory.mkdir()
     await tokens.set("default", "x")
     assert tokens.for_requests == "x"
 
@@ -138,7 +138,7 @@ async def test_a_process_that_has_missed_a_token_does_not_remove_it_from_the_sha
 
 
 @pytest.mark.parametrize(("persistence", "after"), [(True, "new"), (False, "configured")])
-async def test_a_process_without_a_folder_keeps_a_token_over_a_reload_as_the_others_do(persistence: bool, after: str) -> None:
+async def test_a_process_without_a_directory_keeps_a_token_over_a_reload_as_the_others_do(persistence: bool, after: str) -> None:
     tokens = AgentTokens(acl(persistence=persistence, default="configured"), None)
     await tokens.follow("default", "new")
     tokens.prepare(AclTokens(default="configured"))()

@@ -14,7 +14,7 @@ import pytest
 import uvloop
 
 from rostra.agent.compose.dns import _build_workers
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.workers import PRELOADING, WORKER_VARIABLE, DnsWorkers
 from rostra.common.model.identity import Identity
 from rostra.config import load
@@ -87,15 +87,15 @@ async def test_a_worker_preloads_if_its_parent_does(tmp_path, monkeypatch, prelo
 def dns_process(tmp_path, monkeypatch):
     """Returns a function that adds a DNS process to one data directory. None of its workers is running."""
     monkeypatch.chdir(tmp_path)
-    folders = []
+    directories = []
 
     def add(*flags):
-        folders.append(DataFolder(tmp_path, ["dns"]))
-        return context_for(load(["-data-dir=.", *flags], {}, role="dns"), Identity("n1", "", "dc1"), folders[-1])
+        directories.append(DataDirectory(tmp_path, ["dns"]))
+        return context_for(load(["-data-dir=.", *flags], {}, role="dns"), Identity("n1", "", "dc1"), directories[-1])
 
     yield add
-    for folder in folders:
-        folder.release()
+    for directory in directories:
+        directory.release()
 
 
 async def test_a_change_while_no_worker_runs_reaches_the_next_one(dns_process, tmp_path):

@@ -28,8 +28,8 @@ METHOD = AuthMethod("method", "jwt", config='{"JWTValidationPubKeys": ["key"], "
 _numbers = itertools.count(1)
 
 
-def settings(folder: Path, **more: bool) -> AccessSettings:
-    return AccessSettings(check_rules=lambda text: read_rules(text).warnings, reset_file=folder / "reset", **more)
+def settings(directory: Path, **more: bool) -> AccessSettings:
+    return AccessSettings(check_rules=lambda text: read_rules(text).warnings, reset_file=directory / "reset", **more)
 
 
 async def start(access: AccessSettings) -> World:

@@ -249,7 +249,7 @@ def test_every_problem_in_the_files_is_reported_and_nothing_is_registered(rostra
     assert not agent.requests
 
 
-def test_validate_shows_the_effective_configuration_of_files_folders_and_further_flags(
+def test_validate_shows_the_effective_configuration_of_files_directories_and_further_flags(
     rostra: Rostra, agent: FakeAgent, tmp_path: Path
 ) -> None:
     (tmp_path / "a.hcl").write_text(f'node_name = "web"\ndata_dir = "{tmp_path}"\nbind_addr = "127.0.0.1"\n')

@@ -27,15 +27,15 @@ complete -p rostra
 
 @pytest.fixture
 def script(rostra: Rostra, tmp_path: Path) -> Path:
-    """The folder with bash's script."""
+    """The directory with bash's script."""
     (tmp_path / "script").write_text(rostra("completion", "bash").out)
     return tmp_path
 
 
-def completed(folder: Path, *words: str) -> list[str]:
+def completed(directory: Path, *words: str) -> list[str]:
     """What bash offers for the last word; "=" is a word of its own, as bash splits it."""
     ask = ASK.format(words=" ".join(map(shlex.quote, words)), position=len(words) - 1)
-    done = subprocess.run(["bash", "--norc", "-c", ask], cwd=folder, text=True, capture_output=True, check=True, timeout=120)
+    done = subprocess.run(["bash", "--norc", "-c", ask], cwd=directory, text=True, capture_output=True, check=True, timeout=120)
     assert done.stderr == ""
     *offered, registered = done.stdout.splitlines()
     assert registered == "complete -F _rostra rostra"

@@ -38,7 +38,7 @@ def test_a_file_that_is_no_text_is_named_with_what_to_do(tmp_path: Path) -> None
     assert caught.value.problems == (f"{file}: not UTF-8 at byte 25 (line 1): save it as UTF-8",)
 
 
-def test_a_folder_and_a_pipe_are_read_as_the_agent_reads_files(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_directory_and_a_pipe_are_read_as_the_agent_reads_files(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "b.json").write_text('{"service": {"name": "web", "port": 8080.0}}')
     (tmp_path / "a.hcl").write_text('service { name = "db" check { id = "c" ttl = "5s" } }\ncheck { name = "disk" ttl = "5s" }')
     (tmp_path / "notes.txt").write_text("not a definition")

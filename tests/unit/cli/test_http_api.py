@@ -252,13 +252,13 @@ def test_tls_that_is_asked_for_is_used_whatever_the_scheme_and_the_token_stays_s
     assert not agent.requests
 
 
-def test_a_folder_of_authorities_may_have_files_of_any_name(tls_agent: tuple[str, str], tmp_path: Path) -> None:
+def test_a_directory_of_authorities_may_have_files_of_any_name(tls_agent: tuple[str, str], tmp_path: Path) -> None:
     address, authority = tls_agent
-    folder = tmp_path / "authorities"
-    folder.mkdir()
-    (folder / "README").write_text("no certificate")
-    (folder / "ours.pem").write_bytes(Path(authority).read_bytes())
-    environ = {"CONSUL_CAPATH": str(folder), "CONSUL_TLS_SERVER_NAME": "server.dc1.rostra"}
+    directory = tmp_path / "authorities"
+    directory.mkdir()
+    (directory / "README").write_text("no certificate")
+    (directory / "ours.pem").write_bytes(Path(authority).read_bytes())
+    environ = {"CONSUL_CAPATH": str(directory), "CONSUL_TLS_SERVER_NAME": "server.dc1.rostra"}
     assert api(f"https://{address}", environ).get("/v1/x", DOING, list) == ["secure"]
 
 

@@ -17,17 +17,17 @@ from rostra.common.admission.invitation import Invite, read_invitation
 from .conftest import FakeAgent, Rostra
 
 
-def contents(folder: Path) -> dict[str, bytes]:
-    return {each.name: each.read_bytes() for each in folder.iterdir()}
+def contents(directory: Path) -> dict[str, bytes]:
+    return {each.name: each.read_bytes() for each in directory.iterdir()}
 
 
 def test_the_files_fit_together_are_private_and_need_no_agent(rostra: Rostra, agent: FakeAgent, tmp_path: Path) -> None:
-    folder = tmp_path / "new" / "secrets"
-    done = rostra("init", "-servers=a.example, b:9303,::1", "-servers=[::2]:1", "-datacenter=East", "-domain=Example", str(folder))
+    directory = tmp_path / "new" / "secrets"
+    done = rostra("init", "-servers=a.example, b:9303,::1", "-servers=[::2]:1", "-datacenter=East", "-domain=Example", str(directory))
     assert (done.code, done.err, agent.requests) == (0, "", [])
-    files = contents(folder)
+    files = contents(directory)
     assert set(files) == {"cluster.json", "invite", "admin.env", "authority.pem", "backup.key"}
-    assert [stat.S_IMODE(each.stat().st_mode) for each in (folder, *folder.iterdir())] == [0o700, *[0o600] * 5]
+    assert [stat.S_IMODE(each.stat().st_mode) for each in (directory, *directory.iterdir())] == [0o700, *[0o600] * 5]
 
     cluster, servers = read_cluster_file(files["cluster.json"]), ("a.example:8303", "b:9303", "[::1]:8303", "[::2]:1")
     tokens, authority = cluster.tokens, fingerprint(files["authority.pem"])
@@ -85,5 +85,5 @@ def test_a_bad_value_is_named_and_nothing_is_written(rostra: Rostra, tmp_path: P
     assert flag.partition("=")[0] in done.err
 
 
-def test_the_folder_is_required(rostra: Rostra) -> None:
+def test_the_directory_is_required(rostra: Rostra) -> None:
     assert "rostra init DIR" in rostra("init").err

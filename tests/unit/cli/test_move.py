@@ -164,11 +164,13 @@ def test_check_says_what_to_set_and_what_it_has_not_seen(rostra: Rostra, file: F
 
 
 def test_check_names_refusals_losses_and_other_datacenters(rostra: Rostra, file: File, tmp_path_factory: pytest.TempPathFactory) -> None:
-    folder = tmp_path_factory.mktemp("c")
-    shutil.copytree(Path(__file__).parents[1] / "agent" / "consul" / "written_by_1_8_7", folder / "data")
-    (folder / "a.hcl").write_text(f'data_dir = "{folder}/data"\nbind_addr = "127.0.0.1"\nno_such_key = 1\nprimary_datacenter = "main"')
+    directory = tmp_path_factory.mktemp("c")
+    shutil.copytree(Path(__file__).parents[1] / "agent" / "consul" / "written_by_1_8_7", directory / "data")
+    (directory / "a.hcl").write_text(
+        f'data_dir = "{directory}/data"\nbind_addr = "127.0.0.1"\nno_such_key = 1\nprimary_datacenter = "main"'
+    )
     query = PreparedQuery("q", "q", service=ServiceQuery("web", QueryFailover(datacenters=("dc1", "far"))))
-    outcome = rostra("move", "check", "-format=json", "-snapshot", file([*STATE, query], INTENTION), str(folder / "a.hcl"))
+    outcome = rostra("move", "check", "-format=json", "-snapshot", file([*STATE, query], INTENTION), str(directory / "a.hcl"))
     report = json.loads(outcome.out)
     assert (outcome.code, report["OtherDatacenters"], report["NotChecked"]) == (2, ["far", "main"], [])
     assert "no_such_key" in report["Refused"][0]
@@ -176,7 +178,7 @@ def test_check_names_refusals_losses_and_other_datacenters(rostra: Rostra, file:
         "check service:web-1:4: it is a script, and enable_script_checks is not set",
         "Skipped intention a => b: rostra has no service mesh",
     ]
-    assert not (folder / "data" / "rostra-data").exists()
+    assert not (directory / "data" / "rostra-data").exists()
 
 
 @pytest.mark.parametrize(

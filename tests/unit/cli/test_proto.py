@@ -26,7 +26,7 @@ def test_the_files_have_the_services_for_programs_and_all_that_they_import(tmp_p
     assert public - written == {"CatalogStreamService", "AclReplicationService"}
 
 
-def test_a_folder_that_is_missing_or_cannot_be_made_is_named(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_directory_that_is_missing_or_cannot_be_made_is_named(capsys: pytest.CaptureFixture[str]) -> None:
     for arguments, text in (([], "Missing DIR"), ([""], "Missing DIR"), ([__file__], f"{__file__}/rostra/v1: Not a directory")):
         assert main(["proto", *arguments]) == 1
         assert text in capsys.readouterr().err

@@ -52,8 +52,8 @@ def test_the_proxy_is_chosen_as_kubectl_does(server: str, no_proxy: str, is_dire
 class Server:
     """Gives each request the next of ``answers``."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.url = ""
         self.answers: list[bytes] = []
         self.requests: list[str] = []
@@ -73,8 +73,8 @@ class Server:
             "clusters": [{"name": "c", "cluster": {"server": self.url, "insecure-skip-tls-verify": True, **cluster}}],
             "users": [{"name": "u", "user": user}],
         }
-        (self.folder / "config").write_text(json.dumps(document, indent="\t"))
-        return Api(str(self.folder / "config"))
+        (self.directory / "config").write_text(json.dumps(document, indent="\t"))
+        return Api(str(self.directory / "config"))
 
     @property
     def tokens(self) -> list[str]:
@@ -143,20 +143,20 @@ async def test_a_silent_connection_is_a_failure(server: Server, monkeypatch: pyt
 async def test_the_file_of_a_token_is_read_for_each_request(server: Server) -> None:
     client, server.answers = server.client({"tokenFile": "token"}), [EMPTY, EMPTY]
     for token in ("old", "new"):
-        (server.folder / "token").write_text(token)
+        (server.directory / "token").write_text(token)
         await listed(client)
     assert server.tokens == ["old", "new"]
 
 
 async def test_a_plugin_gets_the_cluster_and_runs_again_only_when_its_token_is_refused(server: Server) -> None:
-    script = f"""cd '{server.folder}'; echo "$KUBERNETES_EXEC_INFO" >> runs; echo '{{"status": {{"token": "'$(wc -l < runs)'"}}}}'"""
+    script = f"""cd '{server.directory}'; echo "$KUBERNETES_EXEC_INFO" >> runs; echo '{{"status": {{"token": "'$(wc -l < runs)'"}}}}'"""
     extensions = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "a"}}]
     client = server.client({"exec": {"command": "sh", "args": ["-c", script], "provideClusterInfo": True}}, extensions=extensions)
     server.answers = [EMPTY, EMPTY, b"HTTP/1.1 401 Unauthorized\r\n\r\n", EMPTY]
     for _ in range(3):
         await listed(client)
     assert server.tokens == ["1", "1", "1", "2"]
-    cluster = json.loads((server.folder / "runs").read_text().splitlines()[0])["spec"]["cluster"]
+    cluster = json.loads((server.directory / "runs").read_text().splitlines()[0])["spec"]["cluster"]
     assert cluster == {"server": server.url, "insecure-skip-tls-verify": True, "config": {"audience": "a"}}
 
 

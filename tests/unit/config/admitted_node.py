@@ -8,14 +8,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.admission.directory import AdmissionDirectory, Papers
 
 Load = Callable[..., Any]
 PAPERS = Papers(node="n", datacenter="east", domain="example.", is_server=True, is_first=True, fingerprint=b"f" * 32, token="own-secret")
 
 
 def admitted(data: Path, **changes: Any) -> str:
-    folder = AdmissionFolder(data)
-    folder.path.mkdir(exist_ok=True)
-    folder.write_papers(replace(PAPERS, **changes))
+    directory = AdmissionDirectory(data)
+    directory.path.mkdir(exist_ok=True)
+    directory.write_papers(replace(PAPERS, **changes))
     return f"-data-dir={data}"

@@ -47,7 +47,7 @@ def problems() -> Callable[..., Sequence[str]]:
 
 @pytest.fixture
 def write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str, Any], str]:
-    """Write a file into the working folder of this test; its name, as messages spell it."""
+    """Write a file into the working directory of this test; its name, as messages spell it."""
     monkeypatch.chdir(tmp_path)
 
     def run(name: str, text: str) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.admission.invitation import Invite
 from rostra.config.effective import as_text
 
@@ -26,7 +26,7 @@ def test_an_invitation_comes_from_a_flag_a_file_or_a_variable(loaded: Load, tmp_
         assert INVITE.text not in as_text(found) + repr(settings)
 
 
-def test_the_data_folder_decides_without_flags(loaded: Load, tmp_path: Path) -> None:
+def test_the_data_directory_decides_without_flags(loaded: Load, tmp_path: Path) -> None:
     found = loaded(admitted(tmp_path))
     settings, agents = found.settings, found.settings.tls.internal_rpc
     assert agents.verify_incoming
@@ -79,7 +79,7 @@ def test_a_contradiction_is_refused(problems: Load, tmp_path: Path, flags: list[
 def test_an_admitted_node_keeps_its_name_and_its_cluster(problems: Load, tmp_path: Path) -> None:
     assert "node_name" in problems(admitted(tmp_path), "-node=other")[0]
     assert "another cluster" in problems(admitted(tmp_path, fingerprint=b"other", datacenter="west"), f"-invite={INVITE.text}")[0]
-    AdmissionFolder(tmp_path).papers.write_text("{")
+    AdmissionDirectory(tmp_path).papers.write_text("{")
     assert "is damaged" in problems(f"-data-dir={tmp_path}")[0]
 
 

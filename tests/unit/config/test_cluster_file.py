@@ -26,9 +26,9 @@ FILE = ClusterFile("east", ("servers.example:8303",), new_heritage("example."), 
 FINGERPRINT = FILE.invite(for_servers=True).fingerprint
 
 
-def flags(folder: Path, content: bytes = FILE.text.encode()) -> list[str]:
-    (folder / "file").write_bytes(content)
-    return [f"-data-dir={folder}", f"-init-from={folder}/file"]
+def flags(directory: Path, content: bytes = FILE.text.encode()) -> list[str]:
+    (directory / "file").write_bytes(content)
+    return [f"-data-dir={directory}", f"-init-from={directory}/file"]
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_a_later_start_needs_no_file_and_an_admitted_server_begins_no_log(
         (tmp_path / "file").unlink(missing_ok=True)
 
 
-def test_the_folder_of_another_cluster_or_of_a_client_is_refused(problems: Load, tmp_path: Path) -> None:
+def test_the_directory_of_another_cluster_or_of_a_client_is_refused(problems: Load, tmp_path: Path) -> None:
     admitted(tmp_path, authorities=(b"f" * 32,))
     assert "is of another cluster" in problems(*flags(tmp_path))[0]
     admitted(tmp_path, is_server=False, is_first=False, fingerprint=FINGERPRINT)

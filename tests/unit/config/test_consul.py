@@ -61,11 +61,11 @@ def test_json_that_consul_can_parse_is_what_we_can_parse(text: str, tmp_path: Pa
     check(text, "json", read_json, tmp_path)
 
 
-def check(text: str, kind: str, read: Callable[[str], object], folder: Path) -> None:
+def check(text: str, kind: str, read: Callable[[str], object], directory: Path) -> None:
     """Consul says where a syntax error is; what it only finds no key for, or a bad value, it did parse."""
-    (folder / f"a.{kind}").write_text(text)
-    (folder / f"b.{kind}").write_text('data_dir = "/x"' if kind == "hcl" else '{"data_dir": "/x"}')
-    said = run("validate", str(folder)).stderr
+    (directory / f"a.{kind}").write_text(text)
+    (directory / f"b.{kind}").write_text('data_dir = "/x"' if kind == "hcl" else '{"data_dir": "/x"}')
+    said = run("validate", str(directory)).stderr
     consul_can = "failed to parse" not in said or "invalid config key" in said or "error(s) decoding" in said
     try:
         read(text)

@@ -11,7 +11,7 @@ from rostra.config import Loaded
 ON_ETCD = ("-server", "-data-dir=/tmp/x", "-consensus-engine=etcd", "-etcd-endpoint=10.0.0.1:2379")
 
 
-def test_a_server_on_etcd_needs_neither_a_first_election_nor_a_folder(loaded: Callable[..., Loaded]) -> None:
+def test_a_server_on_etcd_needs_neither_a_first_election_nor_a_directory(loaded: Callable[..., Loaded]) -> None:
     result = loaded("-server", "-consensus-engine=etcd", "-etcd-endpoint=10.0.0.1")
     assert result.settings.etcd.is_on
     assert result.settings.server.data_dir == ""

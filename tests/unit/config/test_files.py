@@ -1,4 +1,4 @@
-"""Files and folders: order, merging, and problems that name file, line and key."""
+"""Files and directories: order, merging, and problems that name file, line and key."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def test_later_files_replace_scalars_append_lists_and_merge_maps(write: Write, l
     assert (settings.ports.dns, settings.ports.http) == (1, 2)
 
 
-def test_a_folder_is_read_in_lexical_order_and_not_below(write: Write, loaded: Callable[..., Any]) -> None:
+def test_a_directory_is_read_in_lexical_order_and_not_below(write: Write, loaded: Callable[..., Any]) -> None:
     write("conf/20.json", '{"node_name": "second"}')
     write("conf/10.hcl", 'node_name = "first"\ndatacenter = "dc7"')
     write("conf/30.txt", "not = configuration")
@@ -30,7 +30,7 @@ def test_a_folder_is_read_in_lexical_order_and_not_below(write: Write, loaded: C
     assert result.origins["datacenter"] == "conf/10.hcl:2"
 
 
-def test_a_file_of_a_folder_that_is_not_read_is_named(write: Write, loaded: Callable[..., Any], tmp_path: Path) -> None:
+def test_a_file_of_a_directory_that_is_not_read_is_named(write: Write, loaded: Callable[..., Any], tmp_path: Path) -> None:
     write("conf/agent.json", '{"node_name": "a"}')
     for name in ("web", "web.JSON", "web.json.txt"):
         write(f"conf/{name}", '{"service": {"name": "web"}}')
@@ -53,14 +53,14 @@ def test_a_file_that_is_not_read_may_explain_a_problem(write: Write, problems: C
     assert unread.startswith("-config-dir conf: agent is not read: ")
 
 
-def test_the_format_that_is_said_reaches_folders(write: Write, loaded: Callable[..., Any]) -> None:
+def test_the_format_that_is_said_reaches_directories(write: Write, loaded: Callable[..., Any]) -> None:
     write("conf/agent", '{"node_name": "a"}')
     write("conf/web.yaml", '{"service": {"name": "web"}}')
     result = loaded("-dev", "-config-dir", "conf", "-config-format=json")
     assert (result.settings.identity.node_name, result.settings.discovery.services, result.warnings) == ("a", ({"name": "web"},), ())
 
 
-def test_either_flag_takes_a_file_and_a_folder(write: Write, loaded: Callable[..., Any]) -> None:
+def test_either_flag_takes_a_file_and_a_directory(write: Write, loaded: Callable[..., Any]) -> None:
     write("conf/agent.json", '{"node_name": "a"}')
     write("conf/Agent.JSON", '{"node_name": "a", "ports": {"http": 8500.0}}')
     for flag in ("-config-file=conf", "-config-dir=conf/agent.json", "-config-file=conf/Agent.JSON"):

@@ -1,4 +1,4 @@
-"""The node: its name, ID, datacenter, metadata, server or client, and its data folder."""
+"""The node: its name, ID, datacenter, metadata, server or client, and its data directory."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from rostra.config.addresses.machine import Machine
 
 SERVER = ("-server", "-data-dir=/data", "-bootstrap-expect=3")
-NO_FOLDER = "-data-dir: the agent needs a directory for its data: add -data-dir=FOLDER, or -dev to try it out"
+NO_DIRECTORY = "-data-dir: the agent needs a directory for its data: add -data-dir=FOLDER, or -dev to try it out"
 
 
 def test_a_development_agent_is_a_quick_server_of_its_own_that_keeps_nothing(loaded: Callable[..., Any]) -> None:
@@ -35,7 +35,7 @@ def test_a_development_agent_is_a_quick_server_of_its_own_that_keeps_nothing(loa
     assert plain | {*addresses.client, *addresses.dns, *addresses.http, *addresses.grpc} == {"127.0.0.1"}
 
 
-def test_a_development_agent_takes_no_folder_and_no_other_servers(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
+def test_a_development_agent_takes_no_directory_and_no_other_servers(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
     result = loaded("-dev", "-data-dir=/data")
     assert result.settings.server.data_dir == ""
     assert result.warnings == ("-data-dir: data_dir is not used: with -dev nothing is stored",)
@@ -45,7 +45,7 @@ def test_a_development_agent_takes_no_folder_and_no_other_servers(loaded: Callab
 
 
 def test_a_server_is_told_what_to_add(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
-    assert problems("-server") == problems() == (NO_FOLDER,)
+    assert problems("-server") == problems() == (NO_DIRECTORY,)
     assert "waits for rostra join: add -bootstrap-expect=N" in loaded("-server", "-data-dir=/d").warnings[0]
 
 
@@ -78,7 +78,7 @@ def test_a_client_leaves_on_sigterm_and_a_server_does_not_unless_told(loaded: Ca
     assert loaded(*SERVER).settings.join.skip_leave_on_interrupt is False
 
 
-def test_a_data_folder_whose_sockets_would_have_too_long_a_name_is_refused(problems: Callable[..., Any]) -> None:
+def test_a_data_directory_whose_sockets_would_have_too_long_a_name_is_refused(problems: Callable[..., Any]) -> None:
     assert problems("-data-dir=/" + "d" * 100) == ("-data-dir: data_dir: the path is too long for the sockets in it, at most 92 bytes",)
 
 

@@ -20,7 +20,7 @@ def test_a_server_runs_all_roles_and_a_client_four(loaded: Callable[..., Any]) -
     assert client.catalog == ()
 
 
-def test_an_upstream_is_the_socket_in_the_data_folder_unless_given(loaded: Callable[..., Any]) -> None:
+def test_an_upstream_is_the_socket_in_the_data_directory_unless_given(loaded: Callable[..., Any]) -> None:
     roles = loaded("-data-dir=/data", "-gossip=127.0.0.1:9000,127.0.0.2:9000", role="gateway").settings.roles
     assert roles.run == ("gateway",)
     assert roles.gossip == ("127.0.0.1:9000", "127.0.0.2:9000")
@@ -59,7 +59,7 @@ def test_a_role_alone_needs_a_door(role: str, problems: Callable[..., Any], load
         assert loaded(*upstreams, "-grpc-addr=127.0.0.1:9001", role=role).settings.roles.grpc_addr == "127.0.0.1:9001"
 
 
-def test_consensus_alone_needs_a_folder_for_its_log(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
+def test_consensus_alone_needs_a_directory_for_its_log(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
     argv = ("-gossip=127.0.0.1:9000", "-grpc-addr=127.0.0.1:9001")
     assert problems(*argv, role="consensus") == (
         "-data-dir: the role consensus needs a directory for its log: add -data-dir=FOLDER, or -dev to try it out",

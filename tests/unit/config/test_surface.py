@@ -236,9 +236,9 @@ def test_each_key_of_the_surface_works_or_is_warned_of_or_is_refused_by_name(
     assert outcome(key, ["-config-file", "one.json"], machine, path) is key.support
 
 
-WITH_FOLDER = {"init", "init_from", "invite", "invite_file", "node_key_file", "auto_encrypt.tls", "auto_encrypt.allow_tls"}
+WITH_DIRECTORY = {"init", "init_from", "invite", "invite_file", "node_key_file", "auto_encrypt.tls", "auto_encrypt.allow_tls"}
 """They do not work beside ``-dev``: see test_admission.py."""
-FURTHER = sorted(path for path in set(SETTINGS) - WITH_FOLDER - set(KEYS_OF_2_3) - set(KEYS_OF_3_5) if not path.startswith("upstreams."))
+FURTHER = sorted(path for path in set(SETTINGS) - WITH_DIRECTORY - set(KEYS_OF_2_3) - set(KEYS_OF_3_5) if not path.startswith("upstreams."))
 
 
 @pytest.mark.ci

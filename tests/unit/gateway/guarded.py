@@ -25,9 +25,9 @@ def check_rules(rules: str) -> Sequence[str]:
 
 
 @asynccontextmanager
-async def guarded_gateway(folder: Path, *, is_open: bool = False) -> AsyncIterator[World]:
+async def guarded_gateway(directory: Path, *, is_open: bool = False) -> AsyncIterator[World]:
     """Started, and access control has begun. ``is_open``: requests without a token may do everything."""
-    reset_file = folder / "acl-bootstrap-reset"
+    reset_file = directory / "acl-bootstrap-reset"
     catalog = Catalog(AccessSettings(check_rules=check_rules, reset_file=reset_file))
     catalog.start(InProcessChannel(catalog.handlers, verify=True))
     await catalog.until(lambda: catalog.role.ready)

@@ -33,7 +33,7 @@ QUICK = structs.replace(
 class Node:
     """A gossip role behind a door of its own."""
 
-    def __init__(self, folder: Path, name: str, *, server: bool = True, kept_keys: KeptKeys | None = None, **config: Any) -> None:
+    def __init__(self, directory: Path, name: str, *, server: bool = True, kept_keys: KeptKeys | None = None, **config: Any) -> None:
         identity = Identity(name, f"id-of-{name}", "dc1", "127.0.0.1", "127.0.0.1", server=server)
         role, tags = ("rostra", {"port": "8300"}) if server else ("rostra-client", {})
         settings = {"bind_host": "127.0.0.1", "bind_port": 0, "tags": {"role": role, "dc": "dc1", **tags}, "timing": QUICK, **config}
@@ -42,7 +42,7 @@ class Node:
         self.lan = self.role.pools["lan"]
         handlers = Handlers()
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, self.role.servicer)
-        self._address = f"unix:{folder}/{name}.sock"
+        self._address = f"unix:{directory}/{name}.sock"
         self._door = Door("test door", [self._address], handlers, {})
         self._task: asyncio.Task[None] | None = None
         self.channel: aio.Channel
@@ -73,12 +73,12 @@ class Node:
 
 
 class Nodes:
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._all: list[Node] = []
 
     async def start(self, name: str, **config: Any) -> Node:
-        node = Node(self._folder, name, **config)
+        node = Node(self._directory, name, **config)
         self._all.append(node)
         await node.start()
         return node

@@ -19,8 +19,8 @@ OLD, SECOND, NEW = bytes(16), bytes(24), bytes(32)
 
 
 class StallingStorage(PoolStorage):
-    def __init__(self, folder: Path) -> None:
-        super().__init__(folder, "lan")
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory, "lan")
         super().save_keys([OLD])
         self.stalled = threading.Event()
         self.resumed = threading.Event()

@@ -114,9 +114,9 @@ class Node:
 
 
 @asynccontextmanager
-async def guarded_node(folder: Path) -> AsyncIterator[Node]:
+async def guarded_node(directory: Path) -> AsyncIterator[Node]:
     """Started."""
-    async with living(folder) as life:
+    async with living(directory) as life:
         state, now = life.driver.state, asyncio.get_running_loop().time()
         for name in ("web", "db"):
             state.register_service(Service(f"{name[0]}1", name), [ttl(f"{name}-alive")], now=now)

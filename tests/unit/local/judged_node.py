@@ -98,10 +98,10 @@ class Servers:
 class Agent:
     """One run of an agent, whose own token is ``agent``. ``prepare`` gives it the registrations that it has at its start."""
 
-    def __init__(self, servers, prepare, folder):
+    def __init__(self, servers, prepare, directory):
         self.state = LocalState(NODE)
         tokens = SimpleNamespace(for_requests="", for_agent="agent", for_definitions="")
-        self.push = Push(self.state, servers, servers, random.Random(1), tokens, check_update_interval_s=300.0, tag_file=TagFile(folder))
+        self.push = Push(self.state, servers, servers, random.Random(1), tokens, check_update_interval_s=300.0, tag_file=TagFile(directory))
         prepare(self.state)
         self.push.note(self.state.take_changes())
         self.push.load()
@@ -114,9 +114,9 @@ class Agent:
 
 
 @asynccontextmanager
-async def running(servers, prepare=lambda state: None, folder=None):
+async def running(servers, prepare=lambda state: None, directory=None):
     virtual_time.never_stand_still()
-    agent = Agent(servers, prepare, folder)
+    agent = Agent(servers, prepare, directory)
     task = asyncio.create_task(agent.push.run())
     try:
         await asyncio.sleep(1.0)

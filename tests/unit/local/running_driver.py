@@ -22,14 +22,14 @@ def ttl(name: str, seconds: float = 100.0, service_id: str = "") -> Check:
 
 
 class Life:
-    """One run of the local role on ``folder``."""
+    """One run of the local role on ``directory``."""
 
-    def __init__(self, folder: Path, wall: float, definitions: Definitions, *, with_scripts: bool, is_moving: bool = False) -> None:
+    def __init__(self, directory: Path, wall: float, definitions: Definitions, *, with_scripts: bool, is_moving: bool = False) -> None:
         self.cluster = Cluster()
         self.driver = LocalDriver(
             state=LocalState(Node("n1", "127.0.0.1")),
-            store=LocalStore(folder),
-            ttl_states=TtlStates(folder / "ttl"),
+            store=LocalStore(directory),
+            ttl_states=TtlStates(directory / "ttl"),
             reader=self.cluster,
             writer=self.cluster,
             rng=random.Random(1),
@@ -50,9 +50,9 @@ class Life:
 
 @contextlib.asynccontextmanager
 async def living(
-    folder: Path, *, wall: float = 1000.0, definitions: Definitions | None = None, with_scripts: bool = True, is_moving: bool = False
+    directory: Path, *, wall: float = 1000.0, definitions: Definitions | None = None, with_scripts: bool = True, is_moving: bool = False
 ) -> AsyncIterator[Life]:
-    life = Life(folder, wall, definitions or Definitions(), with_scripts=with_scripts, is_moving=is_moving)
+    life = Life(directory, wall, definitions or Definitions(), with_scripts=with_scripts, is_moving=is_moving)
     task = asyncio.create_task(life.driver.run())
     try:
         yield life

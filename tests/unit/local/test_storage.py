@@ -97,7 +97,7 @@ def test_the_file_is_for_its_owner_only(store: LocalStore, tmp_path: Path) -> No
     assert stat.S_IMODE((tmp_path / "local" / "registrations.mdb").stat().st_mode) == 0o600
 
 
-def test_without_a_folder_nothing_is_kept() -> None:
+def test_without_a_directory_nothing_is_kept() -> None:
     store = LocalStore(None)
     assert (store.keeps, store.open()) == (False, {})
     store.write(RECORDS)

@@ -37,7 +37,7 @@ def test_a_check_that_is_gone_leaves_nothing_behind(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_without_a_folder_nothing_is_kept() -> None:
+def test_without_a_directory_nothing_is_kept() -> None:
     states = TtlStates(None)
     states.keep("a", HealthStatus.PASSING, "", 1.0)
     states.forget("a")

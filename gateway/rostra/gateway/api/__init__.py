@@ -1,4 +1,4 @@
-"""The endpoints of Consul's HTTP API, one folder for each subject. Each exports its ``routes``.
+"""The endpoints of Consul's HTTP API, one directory for each subject. Each exports its ``routes``.
 
 ``base``       what the endpoints share
 ``discovery``  ``/v1/catalog`` and ``/v1/health``

@@ -25,7 +25,7 @@ One HTML page for every path below ``ui_config.content_path``, and the files tha
 ``verdicts``     judges them, and says what to do
 ``backups``      judges whether the newest backup would bring the cluster back
 ``troubles``     judges what the processes and the other nodes report of themselves
-``split_servers`` judges the disk of a log in another folder, and names agents that are too old for a split server
+``split_servers`` judges the disk of a log in another directory, and names agents that are too old for a split server
 ``runners``      judges whether external nodes have a runner
 ``places``       the coordinates of all nodes
 ``watch``        a list as a stream of events

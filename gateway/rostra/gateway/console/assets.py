@@ -37,18 +37,19 @@ class Asset(Struct, frozen=True):
 
 
 class Inline(Struct, frozen=True):
-    """An element with the content of a file, and how a content security policy names it (https://www.w3.org/TR/CSP3/#grammardef-hash-source)."""
+    """An element with the content of a file, and how a content security policy names it
+    (https://www.w3.org/TR/CSP3/#grammardef-hash-source)."""
 
     element: Event
     source: bytes
 
 
 class Assets:
-    """The content of a folder, by relative path. Scripts are joined. ``inline`` has those and the stylesheet, ``files`` what is served: the
-    scripts of pages, and images. ``hash`` is over everything. To make this takes some ten milliseconds."""
+    """The content of a directory, by relative path. Scripts are joined. ``inline`` has those and the stylesheet, ``files`` what is served:
+    the scripts of pages, and images. ``hash`` is over everything. To make this takes some ten milliseconds."""
 
-    def __init__(self, folder: Path = STATIC) -> None:
-        paths = {path.relative_to(folder).as_posix(): path for path in sorted(folder.rglob("*")) if path.suffix in MEDIA_TYPES}
+    def __init__(self, directory: Path = STATIC) -> None:
+        paths = {path.relative_to(directory).as_posix(): path for path in sorted(directory.rglob("*")) if path.suffix in MEDIA_TYPES}
         sources = {name: path.read_text("utf-8") for name, path in paths.items() if path.suffix == SCRIPT}
         scripts = {name: script.encode() for name, script in joined(sources).items()}
         style = compact(paths.pop(STYLE).read_text("utf-8")).encode()

@@ -79,19 +79,19 @@ class Console:
         if raw_path == b"/":
             wants_page = self._is_on and method == "GET" and "text/html" in headers.get("accept", "")
             return _moved(self._path[1:]) if wants_page else None
-        is_folder = raw_path + b"/" == self._path
-        if not is_folder and not raw_path.startswith(self._path):
+        is_directory = raw_path + b"/" == self._path
+        if not is_directory and not raw_path.startswith(self._path):
             return None
         if not self._is_on:
             return text_answer(404, OFF)
         if method not in ("GET", "HEAD"):
             return text_answer(405, f"method {method} not allowed", ((b"Allow", b"GET,HEAD"),))
-        if is_folder:
+        if is_directory:
             return _moved(raw_path.rpartition(b"/")[2] + b"/")
         below = raw_path[len(self._path) :].decode("latin-1")
-        folder, _, rest = below.partition("/")
+        directory, _, rest = below.partition("/")
         version, _, name = rest.partition("/")
-        if folder == "assets" and len(version) == HASH_CHARACTERS:
+        if directory == "assets" and len(version) == HASH_CHARACTERS:
             return _file(await self._made_assets(), version, name, headers)
         return await self._page(below, query.decode("latin-1"), headers.get("accept-encoding", ""))
 

@@ -3,8 +3,8 @@
 It contains all that the browser needs to show it: the stylesheet, the scripts and the first answer. So nothing of it can be lost or come
 late, and the browser compiles the scripts while the agent still looks for the answer. Scripts of modules run when the page is complete.
 
-All addresses in it are relative, because only the browser knows the prefix that a proxy adds to the path. ``base`` leads to the folder of
-the console, and ``api`` to the folder that contains ``v1/``.
+All addresses in it are relative, because only the browser knows the prefix that a proxy adds to the path. ``base`` leads to the directory
+of the console, and ``api`` to the directory that contains ``v1/``.
 """
 
 from __future__ import annotations

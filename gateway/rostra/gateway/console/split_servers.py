@@ -1,4 +1,4 @@
-"""The verdicts about servers whose processes have hosts or folders of their own. Pure."""
+"""The verdicts about servers whose processes have hosts or directories of their own. Pure."""
 
 from __future__ import annotations
 

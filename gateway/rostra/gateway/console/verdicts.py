@@ -288,7 +288,7 @@ def _new_token(flags: str, slot: str, *, is_replica: bool = False) -> str:
 
 
 def of_disk(disk: Mapping[str, Any] | None) -> Verdict:
-    """``disk`` is that of ``/v1/agent/host``. Its path is the data folder, or ``/`` if there is none."""
+    """``disk`` is that of ``/v1/agent/host``. Its path is the data directory, or ``/`` if there is none."""
     if not disk:
         return Verdict(State.UNKNOWN, "The disk of the data directory cannot be read.", "Check that the directory exists.")
     path, free, total = disk["path"], disk["free"], disk["total"]

@@ -1,7 +1,7 @@
 """How a node gets its certificate, gossip key and token, and keeps the certificate valid (docs/design/admission.md).
 
 ``entry``    before the roles start: ``-init``, ``-init-from``, ``-invite``, and the first files of ``auto_encrypt``
-``one_folder`` lets the other processes of a data folder wait for these files
+``one_directory`` lets the other processes of a data directory wait for these files
 ``mending``  checks the files at each later start, and replaces damaged ones
 ``keys``     writes and reads the keys and certificates of the node
 ``newcomer`` asks the servers for admission

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from rostra.agent.file_watch import Stamps, stamps_of
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.authorities import Authorities, Authority
 from rostra.errors import Unavailable
@@ -18,8 +18,8 @@ KEEP_S: Final = 0.25
 
 
 class AuthorityFiles:
-    def __init__(self, folder: AdmissionFolder, clock: Callable[[], float] = time.monotonic) -> None:
-        self._folder = folder
+    def __init__(self, directory: AdmissionDirectory, clock: Callable[[], float] = time.monotonic) -> None:
+        self._directory = directory
         self._clock = clock
         self._look_at = 0.0
         self._looking = asyncio.Lock()
@@ -37,13 +37,13 @@ class AuthorityFiles:
         return self._found
 
     def _look(self) -> None:
-        folder = self._folder
-        stamps = stamps_of([folder.certificate, folder.authority, folder.client_authorities])
+        directory = self._directory
+        stamps = stamps_of([directory.certificate, directory.authority, directory.client_authorities])
         if stamps == self._stamps:
             return
         try:
-            own = folder.certificate.read_bytes() if folder.certificate in stamps else b""
-            found = _parsed([file.read_bytes() for file in stamps if file != folder.certificate], own)
+            own = directory.certificate.read_bytes() if directory.certificate in stamps else b""
+            found = _parsed([file.read_bytes() for file in stamps if file != directory.certificate], own)
         except (OSError, ValueError) as error:
             raise Unavailable(f"the authorities of this agent cannot be read: {type(error).__name__}") from None
         self._stamps = stamps

@@ -129,7 +129,7 @@ class AutoEncrypt:
 
     async def _store_authorities(self) -> None:
         """Stores the authorities of all servers. A server then accepts their clients. A client only shows them to programs."""
-        failure, file = None, self._keys.folder.client_authorities
+        failure, file = None, self._keys.directory.client_authorities
         for issuer in self._unknown_issuers():
             try:
                 authority = first_certificate((await self._ask(issuer.address, ShowAuthority())).authority.encode())

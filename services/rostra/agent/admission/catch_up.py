@@ -1,4 +1,4 @@
-"""A process with its own folder fetches the secrets before its roles start, if gossip no longer trusts its certificate."""
+"""A process with its own directory fetches the secrets before its roles start, if gossip no longer trusts its certificate."""
 
 from __future__ import annotations
 

@@ -22,17 +22,17 @@ from rostra.agent.admission.exchange import Admit, Answer
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.mending import Mending, is_whole
 from rostra.agent.admission.newcomer import AdmitFor, Newcomer, any_server
-from rostra.agent.admission.one_folder import has_catalogs_folder, only_writer, wait_for_files
+from rostra.agent.admission.one_directory import has_catalogs_directory, only_writer, wait_for_files
 from rostra.agent.admission.proof import signed
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.authority import certify, fingerprint, public_part, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.cluster_file import ClusterFile
-from rostra.common.admission.folder import Papers
+from rostra.common.admission.directory import Papers
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.admission.node_key import token_of
 from rostra.common.files.durable import replace_file
-from rostra.common.files.shared_folder import is_in_consuls
+from rostra.common.files.shared_directory import is_in_consuls
 from rostra.common.model.access_rules import is_identity, is_uuid
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage
@@ -52,16 +52,16 @@ GOSSIP_KEY_BYTES: Final = 32
 
 
 async def enter(loaded: Loaded, open_log: OpenLog | None = None, environment: Environment = REAL) -> None:
-    """Returns when the data folder has all that the roles need. The caller must then load the settings again. Raises ``RostraError``.
-    ``open_log`` is for a server whose log is not in its data folder."""
+    """Returns when the data directory has all that the roles need. The caller must then load the settings again. Raises ``RostraError``.
+    ``open_log`` is for a server whose log is not in its data directory."""
     with only_writer(loaded.settings):
         await _enter(loaded, open_log, environment)
 
 
 async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environment) -> None:
     settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
-    admission, folder = settings.admission, keys.folder
-    last = folder.papers if admission.is_on else folder.client_authorities if admission.issues else folder.certificate
+    admission, directory = settings.admission, keys.directory
+    last = directory.papers if admission.is_on else directory.client_authorities if admission.issues else directory.certificate
     mending = Mending(settings, keys, environment)
     if settings.roles.is_replica:
         await _join(settings, keys, read_invitation(admission.invite), environment)
@@ -76,21 +76,21 @@ async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environm
             await mending.mend()
     mending.check_admin_env()
     if not last.exists():
-        _refuse_used_folder(settings)
+        _refuse_used_directory(settings)
         with _locked(settings) as held:
             if not last.exists():  # another process may have had the lock
                 await _first_start(loaded, keys, held, open_log, environment)
     elif admission.is_on and not admission.is_apart:
         for pool in ("lan", "wan") if settings.server.enabled else ("lan",):
             keys.gossip_keys(pool)  # without them, gossip would run unencrypted
-        if open_log is not None and (papers := folder.read_papers()) is not None:
+        if open_log is not None and (papers := directory.read_papers()) is not None:
             async with open_log(papers.datacenter) as reader:
                 await reader.check(papers)
 
 
 @contextmanager
-def _locked(settings: Settings) -> Iterator[DataFolder]:
-    held = DataFolder(Path(settings.server.data_dir), settings.roles.run if settings.admission.is_apart else ["gossip"])
+def _locked(settings: Settings) -> Iterator[DataDirectory]:
+    held = DataDirectory(Path(settings.server.data_dir), settings.roles.run if settings.admission.is_apart else ["gossip"])
     try:
         yield held
     finally:
@@ -103,7 +103,7 @@ def new_heritage(domain: str) -> Heritage:
     return Heritage(authority.certificate.decode(), authority.key.decode(), (os.urandom(GOSSIP_KEY_BYTES),), domain)
 
 
-def _refuse_used_folder(settings: Settings) -> None:
+def _refuse_used_directory(settings: Settings) -> None:
     data = Path(settings.server.data_dir)
     if not settings.admission.is_on:
         if is_in_consuls(data):
@@ -115,12 +115,12 @@ def _refuse_used_folder(settings: Settings) -> None:
         raise RostraError(f"{flag}: the data directory {data} belongs to a cluster already, which stays as it is: use an empty directory")
 
 
-async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataFolder, open_log: OpenLog | None, environment: Environment) -> None:
+async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataDirectory, open_log: OpenLog | None, environment: Environment) -> None:
     settings = loaded.settings
     # With a key file, both files follow from it. An earlier attempt may have used a wrong one.
-    if keys.folder.key.exists() and (settings.admission.node_key or not is_whole(keys.folder.key, public_part)):
-        keys.folder.token.unlink(missing_ok=True)  # a server may have stored it with the lost key
-        keys.folder.key.unlink()
+    if keys.directory.key.exists() and (settings.admission.node_key or not is_whole(keys.directory.key, public_part)):
+        keys.directory.token.unlink(missing_ok=True)  # a server may have stored it with the lost key
+        keys.directory.key.unlink()
     if not settings.admission.is_on:
         _begin_auto_encrypt(settings, keys)
     elif not is_identity(settings.identity.node_name):
@@ -141,10 +141,10 @@ def _begin_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
     authority = new_authority()
     if settings.admission.issues:
         keys.keep_authority(authority)
-        replace_file(keys.folder.client_authorities, authority.certificate)
+        replace_file(keys.directory.client_authorities, authority.certificate)
     else:
         key = read_public_key(keys.public_key())
-        replace_file(keys.folder.certificate, certify(authority, "client", key, keys.date(), keys.lifetime, ["waiting.invalid"]))
+        replace_file(keys.directory.certificate, certify(authority, "client", key, keys.date(), keys.lifetime, ["waiting.invalid"]))
 
 
 async def _refuse_second_cluster(settings: Settings, environment: Environment) -> None:
@@ -172,7 +172,7 @@ async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, 
     log.info("found no cluster: starting with the secrets of the file", extra={"expected_servers": settings.server.voters_expected})
 
 
-async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataFolder, open_log: OpenLog, environment: Environment) -> None:
+async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory, open_log: OpenLog, environment: Environment) -> None:
     """The log outlives all servers, so it comes first. A cluster that answers without that log shows that the settings are wrong."""
     file = settings.admission.cluster_file
     invite = read_invitation(settings.admission.invite) if file is None else file.invite(for_servers=True)
@@ -204,19 +204,19 @@ def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secr
         domain=file.heritage.domain,
         is_server=True,
         fingerprint=file.heritage.fingerprints[0],
-        token=_chosen_secret(settings, keys.folder.token),
+        token=_chosen_secret(settings, keys.directory.token),
         epoch=secrets.epoch,
         authorities=secrets.fingerprints,
         first_tokens=file.tokens,
         cluster_id=cluster_id,
         shares_key=bool(settings.admission.node_key),
     )
-    keys.folder.write_papers(papers)
-    keys.folder.token.unlink()
+    keys.directory.write_papers(papers)
+    keys.directory.token.unlink()
 
 
 async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None, environment: Environment) -> None:
-    """``-init``, or a backup. A process with a key file may only have lost its folder since then, and returns to its server."""
+    """``-init``, or a backup. A process with a key file may only have lost its directory since then, and returns to its server."""
     settings = loaded.settings
     if settings.admission.node_key:
         heritage, datacenter, backup = _secrets_to_begin_with(loaded)
@@ -253,9 +253,9 @@ async def _begin_cluster(
         async with open_log(datacenter, backup=backup) as reader:
             await reader.begin_with(heritage)
     _inherit(keys, heritage, datacenter)
-    if has_catalogs_folder(settings):
+    if has_catalogs_directory(settings):
         admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
-        replace_file(keys.folder.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
+        replace_file(keys.directory.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
     papers = Papers(
         node=settings.identity.node_name,
         datacenter=datacenter,
@@ -268,8 +268,8 @@ async def _begin_cluster(
         token=_new_secret(settings),
         shares_key=bool(settings.admission.node_key),
     )
-    keys.folder.write_papers(papers)
-    file = keys.folder.admin_env if has_catalogs_folder(settings) else "admin.env in the data directory of the catalog"
+    keys.directory.write_papers(papers)
+    file = keys.directory.admin_env if has_catalogs_directory(settings) else "admin.env in the data directory of the catalog"
     log.info("began a cluster: load the management token, then run rostra invite", extra={"file": file})
 
 
@@ -302,12 +302,12 @@ async def _join(settings: Settings, keys: NodeKeys, invite: Invite, environment:
 
 def _admission_request(settings: Settings, keys: NodeKeys, invite: Invite) -> AdmitFor:
     node, public_key = settings.identity.node_name, keys.public_key()
-    request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(settings, keys.folder.token))
-    return partial(signed, replace(request, is_edge=settings.roles.is_replica), keys.folder.key.read_bytes())
+    request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(settings, keys.directory.token))
+    return partial(signed, replace(request, is_edge=settings.roles.is_replica), keys.directory.key.read_bytes())
 
 
 def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: Answer) -> None:
-    folder = keys.folder
+    directory = keys.directory
     if answer.heritage is not None:
         _inherit(keys, answer.heritage, invite.datacenter)
     else:
@@ -320,14 +320,14 @@ def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: 
         domain=invite.domain,
         is_server=answer.heritage is not None,
         fingerprint=invite.fingerprint,
-        token=_chosen_secret(settings, folder.token),
+        token=_chosen_secret(settings, directory.token),
         servers=answer.servers,
         epoch=answer.epoch,
         issuers=answer.issuers,
         shares_key=bool(settings.admission.node_key),
     )
-    folder.write_papers(papers)
-    folder.token.unlink()
+    directory.write_papers(papers)
+    directory.token.unlink()
     log.info(
         "admitted to the cluster", extra={"as": "server" if papers.is_server else "replica" if settings.roles.is_replica else "client"}
     )

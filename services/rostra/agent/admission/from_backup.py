@@ -1,6 +1,6 @@
 """``-init-from BACKUP``: begins a cluster with the secrets and the catalog of a backup.
 
-The first start copies the plain file into the data folder, before it writes ``node.json``. The catalog restores that copy
+The first start copies the plain file into the data directory, before it writes ``node.json``. The catalog restores that copy
 (``rostra.catalog.backup.first_restore``). So a later start needs neither the source nor its key, and restores the same file.
 """
 
@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from rostra.agent.admission.one_folder import has_catalogs_folder
+from rostra.agent.admission.one_directory import has_catalogs_directory
 from rostra.agent.tls.authority import fingerprint
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.backup.archive import HEAD_BYTES, ArchiveReader, Meta, description_in, without_spacing
-from rostra.common.files.durable import changing_folder, make_folder
+from rostra.common.files.durable import changing_directory, make_directory
 from rostra.common.model.admission import Heritage
 from rostra.common.model.first_index import Saved, first_index, recovery_warnings
 from rostra.common.system import sync_file
@@ -31,21 +31,21 @@ PROGRESS_EVERY_S: Final = 5.0
 
 
 def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str, Saved]:
-    """Verifies the whole backup, and copies it if the catalog uses this folder. Returns its secrets, datacenter, index and time."""
+    """Verifies the whole backup, and copies it if the catalog uses this directory. Returns its secrets, datacenter, index and time."""
     from rostra.common.backup.sources import open_backup  # only this start pays for it
 
     admission = loaded.settings.admission
     copy = _copy_of(loaded.settings)
-    keeps_copy = has_catalogs_folder(loaded.settings)
+    keeps_copy = has_catalogs_directory(loaded.settings)
     draft = copy.with_suffix(".new")
-    make_folder(copy.parent)
+    make_directory(copy.parent)
     try:
         with open_backup(admission.init_from, admission.backup_key_file) as (name, parts):
             log.info("reading the backup", extra={"file": name})
             meta = _store(parts, draft) if keeps_copy else _verify(parts, lambda data: None)
         heritage = _checked(meta, loaded)
         if keeps_copy:
-            with changing_folder(copy.parent):
+            with changing_directory(copy.parent):
                 draft.replace(copy)
     except (RostraError, OSError) as error:
         raise RostraError(f"-init-from {admission.init_from}: {error}") from None
@@ -62,7 +62,7 @@ def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str, Saved]:
 def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
     """The copy that the catalog has still to restore, and the ID of its cluster. Deletes a copy that is left from a failed start, if the
     server has begun in another way afterwards."""
-    copy, papers = _copy_of(settings), AdmissionFolder(settings.server.data_dir).read_papers()
+    copy, papers = _copy_of(settings), AdmissionDirectory(settings.server.data_dir).read_papers()
     if papers is None or not copy.exists():
         return None
     meta = _description(copy)
@@ -74,7 +74,7 @@ def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
 
 
 def _copy_of(settings: Settings) -> Path:
-    return AdmissionFolder(settings.server.data_dir).path / COPY
+    return AdmissionDirectory(settings.server.data_dir).path / COPY
 
 
 def _store(parts: Iterator[bytes], path: Path) -> Meta:

@@ -1,4 +1,5 @@
-"""Reads the log for a server that is not a member of it yet, where the log is not in the data folder (docs/design/admission.md#on-etcd)."""
+"""Reads the log for a server that is not a member of it yet, where the log is not in the data directory
+(docs/design/admission.md#on-etcd)."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from msgspec.structs import replace
 from rostra.agent.admission.log_rules import Known, node_id_of_name, require_unused, secrets_for
 from rostra.catalog.driver.replay import Replayed, replay
 from rostra.catalog.store.store import fold
-from rostra.common.admission.folder import Papers
+from rostra.common.admission.directory import Papers
 from rostra.common.admission.invitation import Invite
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.access import SetSecrets

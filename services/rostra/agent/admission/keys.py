@@ -27,8 +27,8 @@ from rostra.agent.tls.authority import (
 )
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
-from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.files.durable import make_folder, replace_file
+from rostra.common.admission.directory import AdmissionDirectory
+from rostra.common.files.durable import make_directory, replace_file
 from rostra.common.model.admission import LINK_HOST, MAX_FORMER, NODE_URI, Heritage, short_fingerprint
 from rostra.config import Settings
 from rostra.errors import ConfigError, RostraError
@@ -95,49 +95,49 @@ class NodeKeys:
     """The methods raise ``OSError`` if a file cannot be read or written."""
 
     def __init__(self, settings: Settings, date: Callable[[], datetime] = utc_now) -> None:
-        self.folder = AdmissionFolder(settings.server.data_dir)
+        self.directory = AdmissionDirectory(settings.server.data_dir)
         self.date = date
         """The wall clock, from which new certificates are valid."""
         self._settings = settings
 
     def public_key(self) -> bytes:
         """In PEM. The first call makes the private key."""
-        if not self.folder.key.exists():
-            make_folder(self.folder.path)
-            replace_file(self.folder.key, self._settings.admission.node_key or make_key())
+        if not self.directory.key.exists():
+            make_directory(self.directory.path)
+            replace_file(self.directory.key, self._settings.admission.node_key or make_key())
         try:
-            return public_part(self.folder.key.read_bytes())
+            return public_part(self.directory.key.read_bytes())
         except ValueError:
-            raise RostraError(f"{self.folder.key} holds no private key in PEM") from None
+            raise RostraError(f"{self.directory.key} holds no private key in PEM") from None
 
     def authority(self) -> KeyPair:
         """That of a server with ``auto_encrypt``."""
-        return KeyPair(self.folder.authority.read_bytes(), self.folder.authority_key.read_bytes())
+        return KeyPair(self.directory.authority.read_bytes(), self.directory.authority_key.read_bytes())
 
     def keep_authority(self, authority: KeyPair) -> None:
-        make_folder(self.folder.path)
-        replace_file(self.folder.authority_key, authority.key)
-        replace_file(self.folder.authority, authority.certificate)
+        make_directory(self.directory.path)
+        replace_file(self.directory.authority_key, authority.key)
+        replace_file(self.directory.authority, authority.certificate)
 
     def authority_name(self) -> str:
         """As in the gossip tag of a server; empty if the node has no usable authority."""
         try:
-            return short_fingerprint(fingerprint(self.folder.authority.read_bytes()))
+            return short_fingerprint(fingerprint(self.directory.authority.read_bytes()))
         except (FileNotFoundError, ValueError):
             return ""
 
     def keep_heritage(self, secrets: Heritage, names: CertificateNames, address: str = "") -> None:
         """Stores the secrets of a server, and what follows from them. The gossip keys in use are those of ``keep_gossip_keys``."""
-        make_folder(self.folder.path)
-        _keep(self.folder.secrets, msgspec.json.encode(secrets))
+        make_directory(self.directory.path)
+        _keep(self.directory.secrets, msgspec.json.encode(secrets))
         self.certify_server(names, address, is_due=False)
 
     def certify_server(self, names: CertificateNames, address: str = "", *, is_due: bool = True) -> bool:
         """Issues this server's own certificate if it ``is_due``, or has other names or another authority. Returns whether it did. It needs
         no other server, so a cluster can start after all certificates have ended."""
-        secrets, file = self._stored(), self.folder.certificate
-        _keep(self.folder.authority_key, secrets.authority_key.encode())
-        _keep(self.folder.authority, "".join(secrets.trusted).encode())
+        secrets, file = self._stored(), self.directory.certificate
+        _keep(self.directory.authority_key, secrets.authority_key.encode())
+        _keep(self.directory.authority, "".join(secrets.trusted).encode())
         node = self._settings.identity.node_name
         further_names = self._settings.admission.certificate_names
         chain = certify_member(secrets, "server", names, node, self.public_key(), address, self.lifetime, self.date(), further_names)
@@ -148,14 +148,14 @@ class NodeKeys:
 
     def keep_answer(self, certificate: str, authorities: str) -> None:
         """Stores what an admitted client trusts, and its new certificate unless that is empty."""
-        _keep(self.folder.authority, authorities.encode())
+        _keep(self.directory.authority, authorities.encode())
         if certificate:
-            replace_file(self.folder.certificate, certificate.encode())
+            replace_file(self.directory.certificate, certificate.encode())
 
     def keep_certificate(self, certificate: str, authority: str) -> None:
         """Stores a client's certificate, and the authority that has issued it."""
-        replace_file(self.folder.certificate, certificate.encode())
-        replace_file(self.folder.authority, authority.encode())
+        replace_file(self.directory.certificate, certificate.encode())
+        replace_file(self.directory.authority, authority.encode())
 
     @property
     def lifetime(self) -> timedelta:
@@ -163,20 +163,20 @@ class NodeKeys:
 
     def gossip_keys(self, pool: str = "lan") -> tuple[bytes, ...]:
         """The present keys, which ``rostra keyring`` may have changed. Raises ``RostraError`` if there are none."""
-        storage = PoolStorage(self.folder.data / "gossip", pool)
+        storage = PoolStorage(self.directory.data / "gossip", pool)
         try:
             keys = storage.load_keys()
         except ConfigError:
             raise RostraError(f"{storage.keyring_file} cannot be read: restart this agent to replace the file if it is corrupt") from None
         if not keys:
-            raise RostraError(f"{self.folder.data}/gossip/{pool}.keyring is missing: copy it from a server")
+            raise RostraError(f"{self.directory.data}/gossip/{pool}.keyring is missing: copy it from a server")
         return keys
 
     def keep_gossip_keys(self, keys: Sequence[bytes], *, is_server: bool) -> None:
         if self._settings.admission.is_apart:
             return
         for pool in ("lan", "wan") if is_server else ("lan",):
-            PoolStorage(self.folder.data / "gossip", pool).save_keys(keys)
+            PoolStorage(self.directory.data / "gossip", pool).save_keys(keys)
 
     def heritage(self) -> Heritage:
         """Raises ``RostraError`` instead of ``OSError``: a backup without it could not bring the clients back."""
@@ -189,12 +189,12 @@ class NodeKeys:
     def _stored(self) -> Heritage:
         """A server that version 0.3 has admitted has only the files of the authority at first."""
         try:
-            return msgspec.json.decode(self.folder.secrets.read_bytes(), type=Heritage)
+            return msgspec.json.decode(self.directory.secrets.read_bytes(), type=Heritage)
         except FileNotFoundError:
             authority = self.authority()
             return Heritage(authority.certificate.decode(), authority.key.decode(), (), self._settings.dns.domain)
         except (ValueError, msgspec.DecodeError):
-            raise RostraError(f"{self.folder.secrets} is damaged: restart this server, or copy it from another server") from None
+            raise RostraError(f"{self.directory.secrets} is damaged: restart this server, or copy it from another server") from None
 
 
 def _signer(secrets: Heritage) -> KeyPair:

@@ -25,7 +25,7 @@ from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
 from rostra.agent.tls.authority import fingerprint, public_part
 from rostra.agent.tls.connector import CertificateNames
-from rostra.common.admission.folder import Papers
+from rostra.common.admission.directory import Papers
 from rostra.common.files.durable import replace_file
 from rostra.common.model.admission import Heritage
 from rostra.common.net.client_tls import client_context
@@ -48,38 +48,38 @@ class Mending:
     def __init__(self, settings: Settings, keys: NodeKeys, environment: Environment) -> None:
         self._settings = settings
         self._keys = keys
-        self._folder = keys.folder
+        self._directory = keys.directory
         self._environment = environment
 
     def damaged(self) -> list[Path]:
         """The files that ``mend`` would replace. Raises ``RostraError`` for damage that only the operator can mend."""
-        folder, admission = self._folder, self._settings.admission
+        directory, admission = self._directory, self._settings.admission
         if not admission.is_on:
             return self._damaged_of_auto_encrypt()
-        if not admission.node_key and not is_whole(folder.key, public_part):
-            raise RostraError(f"{folder.key} holds no private key in PEM: {folder.way_back()}")
+        if not admission.node_key and not is_whole(directory.key, public_part):
+            raise RostraError(f"{directory.key} holds no private key in PEM: {directory.way_back()}")
         readers: dict[Path, Callable[[bytes], object]] = {
-            folder.key: public_part,
-            folder.certificate: _certificates,
-            folder.authority: _certificates,
+            directory.key: public_part,
+            directory.certificate: _certificates,
+            directory.authority: _certificates,
         }
         if self._settings.server.enabled:
-            readers[folder.authority_key] = public_part
-            if folder.secrets.exists():  # a server that version 0.3 has admitted has none at first
-                readers[folder.secrets] = _secrets
+            readers[directory.authority_key] = public_part
+            if directory.secrets.exists():  # a server that version 0.3 has admitted has none at first
+                readers[directory.secrets] = _secrets
         return [file for file, read in readers.items() if not is_whole(file, read)] + self._damaged_keyrings()
 
     async def mend(self) -> None:
-        """The caller must hold the lock of the folder. Waits while it needs a server and none answers. Raises ``RostraError``."""
+        """The caller must hold the lock of the directory. Waits while it needs a server and none answers. Raises ``RostraError``."""
         damaged = self.damaged()
         if not self._settings.admission.is_on:
             self._mend_auto_encrypt(damaged)
         else:
-            papers = self._folder.read_papers()
+            papers = self._directory.read_papers()
             assert papers is not None, "the node is admitted"
-            if self._folder.key in damaged:
-                replace_file(self._folder.key, self._settings.admission.node_key)
-            if damaged != [self._folder.key]:
+            if self._directory.key in damaged:
+                replace_file(self._directory.key, self._settings.admission.node_key)
+            if damaged != [self._directory.key]:
                 await self._mend_secrets(papers, damaged)
         for file in damaged:
             log.warning(MENDED, extra={"file": file})
@@ -95,7 +95,7 @@ class Mending:
 
     def check_admin_env(self) -> None:
         """No agent needs this file after the first start, but it may be the operator's only copy of the management token."""
-        file = self._folder.admin_env
+        file = self._directory.admin_env
         try:
             text = file.read_bytes()
         except OSError:
@@ -108,7 +108,7 @@ class Mending:
             return []
         damaged = []
         for pool in ("lan", "wan") if self._settings.server.enabled else ("lan",):
-            storage = PoolStorage(self._folder.data / "gossip", pool)
+            storage = PoolStorage(self._directory.data / "gossip", pool)
             try:
                 storage.load_keys()
             except ConfigError:
@@ -126,24 +126,24 @@ class Mending:
                 self._keys.keep_certificate(answer.certificate, answer.authority)
         if secrets is not None:
             gossip_keys = secrets.gossip_keys
-            if self._folder.certificate in damaged:
-                self._folder.certificate.unlink(missing_ok=True)
+            if self._directory.certificate in damaged:
+                self._directory.certificate.unlink(missing_ok=True)
             self._keys.keep_heritage(secrets, CertificateNames.of(papers.datacenter, papers.domain), self._settings.addresses.advertise)
         for file in self._damaged_keyrings():
             PoolStorage(file.parent, file.stem).save_keys(gossip_keys)
 
     def _own_secrets(self, papers: Papers, damaged: Sequence[Path]) -> Heritage | None:
         """The secrets of a server from its whole files; None if these are not enough. A lone server has nobody to ask."""
-        folder = self._folder
-        has_keyring = "gossip" in self._settings.roles.run and folder.data / "gossip" / "lan.keyring" not in damaged
-        if folder.secrets.exists() and folder.secrets not in damaged:
-            secrets = _secrets(folder.secrets.read_bytes())
-        elif folder.authority in damaged or folder.authority_key in damaged:
+        directory = self._directory
+        has_keyring = "gossip" in self._settings.roles.run and directory.data / "gossip" / "lan.keyring" not in damaged
+        if directory.secrets.exists() and directory.secrets not in damaged:
+            secrets = _secrets(directory.secrets.read_bytes())
+        elif directory.authority in damaged or directory.authority_key in damaged:
             return None
         else:
-            authority, *former = _certificates(folder.authority.read_bytes())
-            bridges = () if folder.certificate in damaged else tuple(_certificates(folder.certificate.read_bytes())[1:])
-            key = folder.authority_key.read_text()
+            authority, *former = _certificates(directory.authority.read_bytes())
+            bridges = () if directory.certificate in damaged else tuple(_certificates(directory.certificate.read_bytes())[1:])
+            key = directory.authority_key.read_text()
             secrets = Heritage(authority, key, (), papers.domain, 0, tuple(former), bridges, trusts_former=bool(former))
         if not secrets.epoch and has_keyring:  # the files decide until the log has the secrets
             secrets = msgspec.structs.replace(secrets, gossip_keys=self._keys.gossip_keys())
@@ -156,20 +156,20 @@ class Mending:
         while True:
             addresses = [*known, *await admission_addresses(settings, settings.admission.known_ports), *await own_ports(settings)]
             try:
-                return await first_answer(addresses, partial(self._ask, papers, self._folder.authority not in damaged))
+                return await first_answer(addresses, partial(self._ask, papers, self._directory.authority not in damaged))
             except PermissionDenied as error:
-                raise RostraError(f"{files}: damaged, and the servers send no new one ({error}): {self._folder.way_back()}") from None
+                raise RostraError(f"{files}: damaged, and the servers send no new one ({error}): {self._directory.way_back()}") from None
             except NoAnswer as failure:
                 if str(failure) != logged:
                     logged = str(failure)
-                    advice = f"start a server, or specify one with -retry-join. If that is impossible, {self._folder.way_back()}"
+                    advice = f"start a server, or specify one with -retry-join. If that is impossible, {self._directory.way_back()}"
                     extra = {"file": files, "reason": logged, "advice": advice}
                     log.warning("a file is damaged, and no server has sent a new one yet: trying again", extra=extra)
             await asyncio.sleep(TRY_AGAIN_S)
 
     async def _ask(self, papers: Papers, has_authority: bool, address: str) -> Answer:
-        name, key = CertificateNames.of(papers.datacenter, papers.domain).server, self._folder.key.read_bytes()
-        trusted = self._folder.authority.read_text() if has_authority else await self._authority_at(papers, address, name)
+        name, key = CertificateNames.of(papers.datacenter, papers.domain).server, self._directory.key.read_bytes()
+        trusted = self._directory.authority.read_text() if has_authority else await self._authority_at(papers, address, name)
         advertised = self._settings.addresses.advertise
         report = Renew(papers.node, public_part(key).decode(), papers.token, epoch=papers.epoch, advertised=advertised, quiet=True)
         answer = await self._environment.ask(address, client_context(authorities=trusted), name, partial(signed, report, key))
@@ -187,26 +187,26 @@ class Mending:
         raise Unavailable(f"{address}: it does not know the CA of this node")
 
     def _damaged_of_auto_encrypt(self) -> list[Path]:
-        folder = self._folder
-        readers: dict[Path, Callable[[bytes], object]] = {folder.client_authorities: _certificates, folder.authority: _certificates}
-        readers |= {folder.authority_key: public_part} if self._settings.admission.issues else {folder.key: public_part}
-        readers |= {} if self._settings.admission.issues else {folder.certificate: _certificates}
+        directory = self._directory
+        readers: dict[Path, Callable[[bytes], object]] = {directory.client_authorities: _certificates, directory.authority: _certificates}
+        readers |= {directory.authority_key: public_part} if self._settings.admission.issues else {directory.key: public_part}
+        readers |= {} if self._settings.admission.issues else {directory.certificate: _certificates}
         damaged = [file for file, read in readers.items() if file.exists() and not is_whole(file, read)]
-        if self._settings.admission.issues and (lost := [file for file in damaged if file != folder.client_authorities]):
+        if self._settings.admission.issues and (lost := [file for file in damaged if file != directory.client_authorities]):
             raise RostraError(
-                f"{lost[0]} is damaged: move the directory {folder.path} away, and start again. This server then creates a new client CA, "
+                f"{lost[0]} is damaged: move the directory {directory.path} away, and start again. This server then creates a new client CA, "
                 "which applications must fetch again"
             )
         return damaged
 
     def _mend_auto_encrypt(self, damaged: Sequence[Path]) -> None:
         """The running node fetches the CAs of the other servers, and a client also its certificate. The caller begins that anew."""
-        folder = self._folder
+        directory = self._directory
         if self._settings.admission.issues:
-            replace_file(folder.client_authorities, folder.authority.read_bytes())
+            replace_file(directory.client_authorities, directory.authority.read_bytes())
             return
-        has_certificate = list(damaged) == [folder.client_authorities]
-        for file in damaged if has_certificate else (folder.authority, *damaged, folder.certificate):
+        has_certificate = list(damaged) == [directory.client_authorities]
+        for file in damaged if has_certificate else (directory.authority, *damaged, directory.certificate):
             file.unlink(missing_ok=True)
 
 

@@ -195,13 +195,13 @@ class LateAdmission(Part):
 
     def __init__(self, settings: Settings, has_log: Callable[[], bool], environment: Environment = REAL) -> None:
         keys = NodeKeys(settings)
-        papers = keys.folder.read_papers()
+        papers = keys.directory.read_papers()
         assert papers is not None, "the roles start after the admission"
         secret = papers.first_tokens.server_invitation
         invite = Invite((), papers.fingerprint, secret, True, 0, papers.datacenter, papers.domain)
         self._newcomer = Newcomer(settings, invite, environment)
         request = Admit(secret, 0, papers.node, keys.public_key().decode(), papers.token)
-        self._request = partial(signed, request, keys.folder.key.read_bytes())
+        self._request = partial(signed, request, keys.directory.key.read_bytes())
         self._has_log = has_log
 
     async def run(self) -> None:

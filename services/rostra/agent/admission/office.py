@@ -184,7 +184,7 @@ class Office:
     def _authorities(self) -> str:
         """From the files, because the certificate of this port follows them."""
         if self._catalog.reports is None:
-            return self._keys.folder.authority.read_text()
+            return self._keys.directory.authority.read_text()
         secrets = self._keys.heritage()
         return "".join((secrets.authority, *secrets.former_authorities))
 

@@ -1,4 +1,4 @@
-"""Keeps the certificate of a running node valid. One process of a data folder writes the files, and all there follow them."""
+"""Keeps the certificate of a running node valid. One process of a data directory writes the files, and all there follow them."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from rostra.agent.admission.auto_encrypt import AutoEncrypt
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import LOOK_S
-from rostra.agent.admission.one_folder import only_writer
+from rostra.agent.admission.one_directory import only_writer
 from rostra.agent.admission.replica_reporter import ReplicaReporter
 from rostra.agent.admission.reporter import REFUSED, Reporter
 from rostra.agent.admission.siblings import Siblings
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.agent.housekeeping import ROUND_S, next_round
 from rostra.agent.tls.certificates import ProcessCertificates
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.part import Part
@@ -58,7 +58,7 @@ class Renewal(Part):
         self._gossip = gossip
         self._settings = settings
         self._date = environment.date
-        self._folder = AdmissionFolder(settings.server.data_dir)
+        self._directory = AdmissionDirectory(settings.server.data_dir)
         self._stamps: Stamps = {}
         self._failed_stamps: Stamps | None = None
         """The files whose failure to load was logged last."""
@@ -116,7 +116,7 @@ class Renewal(Part):
         return self._own.material.lifetimes[0].is_due(self._date() + timedelta(seconds=ROUND_S))
 
     async def _follow_files(self) -> None:
-        stamps = await on_disk(stamps_of, [self._folder.certificate, self._folder.authority, self._folder.client_authorities])
+        stamps = await on_disk(stamps_of, [self._directory.certificate, self._directory.authority, self._directory.client_authorities])
         if stamps != self._stamps:
             try:
                 await self._certificates.follow()

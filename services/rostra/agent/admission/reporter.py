@@ -24,7 +24,7 @@ from rostra.agent.admission.siblings import Siblings
 from rostra.agent.tls.authority import has_same_terms
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
-from rostra.common.admission.folder import Papers
+from rostra.common.admission.directory import Papers
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import BEGUN_ANEW, Heritage, epoch_of, issuer_of
@@ -55,7 +55,7 @@ UNKNOWN_FILE: Final = (
 
 class Reporter:
     """It has no timer: the owner calls ``step``. ``load`` loads the files of the node into this process. ``open_log`` is for a server
-    whose log is not in its data folder."""
+    whose log is not in its data directory."""
 
     def __init__(
         self,
@@ -185,7 +185,7 @@ class Reporter:
         kept = present[:MAX_SERVERS] or [each for each in papers.servers if each not in others]
         issuers = tuple(ports[each] for each in kept if each in ports) or (papers.issuers if kept else ())
         if set(kept) != set(papers.servers) or set(issuers) != set(papers.issuers):
-            await on_disk(self._keys.folder.write_papers, replace(papers, servers=tuple(kept), issuers=issuers))
+            await on_disk(self._keys.directory.write_papers, replace(papers, servers=tuple(kept), issuers=issuers))
         self._noted_servers = others
         self._noted_issuers = ports
 
@@ -286,7 +286,7 @@ class Reporter:
             troubles.report(NEW_CLUSTER, "")
         else:
             troubles.clear(NEW_CLUSTER)
-            troubles.report(REFUSED, f"The directory is {self._keys.folder.path}.")
+            troubles.report(REFUSED, f"The directory is {self._keys.directory.path}.")
 
     async def _judge_file(self) -> None:
         """Warns once if the CA of the invitation or of ``cluster.json`` is still unknown."""
@@ -294,14 +294,14 @@ class Reporter:
         with suppress(RostraError):  # the reports say that node.json is missing
             if fingerprint and not (await on_disk(self._papers)).knows(fingerprint):
                 advice = "rostra secrets export writes up-to-date files. To move this node to another cluster, use an empty data directory"
-                log.warning(UNKNOWN_FILE, extra={"folder": self._keys.folder.data, "advice": advice})
+                log.warning(UNKNOWN_FILE, extra={"folder": self._keys.directory.data, "advice": advice})
 
     def _is_certificate_due(self) -> bool:
         return self._own.material.lifetimes[0].is_due(self._environment.date())
 
     def _papers(self) -> Papers:
-        if (papers := self._keys.folder.read_papers()) is None:
-            raise RostraError(f"{self._keys.folder.papers} is missing")
+        if (papers := self._keys.directory.read_papers()) is None:
+            raise RostraError(f"{self._keys.directory.papers} is missing")
         return papers
 
     def _replica_state(self) -> str:
@@ -314,7 +314,7 @@ class Reporter:
         quiet = is_heartbeat or self._is_apart or self._is_unconfirmed
         request = Renew(identity.name, key.decode(), papers.token, epoch=self._epoch, advertised=identity.address, quiet=quiet)
         request = replace(request, member_of=papers.member_of, replica_state=self._replica_state())
-        for_server = partial(signed, request, await on_disk(self._keys.folder.key.read_bytes))
+        for_server = partial(signed, request, await on_disk(self._keys.directory.key.read_bytes))
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         tried: set[str] = set()
         reasons: list[Unavailable] = []
@@ -366,10 +366,10 @@ class Reporter:
             self._must_join |= keys != stored
             await self._gossip.set_keys(keys)
         if self._own.material.authorities != before.authorities:
-            await asyncio.sleep(2 * LOOK_S)  # the other processes in this folder load the files too
+            await asyncio.sleep(2 * LOOK_S)  # the other processes in this directory load the files too
         papers = await on_disk(self._papers)
         if (new := replace(papers, epoch=answer.epoch, authorities=answer.authorities, member_of=answer.cluster)) != papers:
-            await on_disk(self._keys.folder.write_papers, new)
+            await on_disk(self._keys.directory.write_papers, new)
         self._member_of = answer.cluster
         if answer.epoch != self._epoch:
             log.info("took the secrets of the cluster", extra={"epoch": answer.epoch})

@@ -17,7 +17,7 @@ class Siblings:
         self._listed = listed
 
     def are_behind(self, epoch: int) -> bool:
-        """Whether a running process with its own folder may lack this epoch. One that is down fetches the secrets when it returns."""
+        """Whether a running process with its own directory may lack this epoch. One that is down fetches the secrets when it returns."""
         return any(
             each.state == ProcessState.UNKNOWN.value or (each.state in _UP and each.keeps_secrets and each.secrets_epoch < epoch)
             for each in self._listed()

@@ -34,7 +34,7 @@ def secrets_settings(settings: Settings) -> SecretsSettings:
 def admission_settings(settings: Settings) -> AdmissionSettings:
     """For the catalog of an admitted server."""
     keys = NodeKeys(settings)
-    papers = keys.folder.read_papers()
+    papers = keys.directory.read_papers()
     assert papers is not None, "the roles start after the admission"
     return AdmissionSettings(
         fingerprint=papers.fingerprint,

@@ -62,7 +62,7 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
     has_cluster_file = first_tokens is not None and bool(first_tokens.server_invitation)
     raft = ConsensusSettings(
         timing=scaled_timing(settings.server.raft_multiplier),
-        folder=process.path / "consensus" if process.path is not None and not settings.dev else None,
+        directory=process.path / "consensus" if process.path is not None and not settings.dev else None,
         expect=settings.server.voters_expected,
         looks_first=_may_know_servers(process),
         was_admitted=settings.admission.is_on and not (has_cluster_file or settings.server.voters_expected),

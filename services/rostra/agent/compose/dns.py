@@ -95,7 +95,7 @@ def _settings(process: ProcessContext) -> DnsSettings:
 
 
 def _build_workers(process: ProcessContext) -> DnsWorkers:
-    if process.folder is None:
+    if process.directory is None:
         raise ConfigError(["dns_config.workers: more than one worker needs -data-dir, which holds the gossip and catalog sockets"])
     upstreams = []
     for name in ("gossip", "catalog"):
@@ -105,11 +105,11 @@ def _build_workers(process: ProcessContext) -> DnsWorkers:
     workers = DnsWorkers(
         process.settings.dns.workers - 1,
         process.identity,
-        process.folder.path,
+        process.directory.path,
         upstreams,
         process.rng,
         preloads=_preloads(process),
-        parent=process.folder.name("dns"),
+        parent=process.directory.name("dns"),
     )
 
     def configure(_: object = None) -> None:

@@ -18,7 +18,7 @@ from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.context import ProcessContext
 from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.material import etcd_lifetimes, utc_now
-from rostra.common.files.durable import sync_folder
+from rostra.common.files.durable import sync_directory
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
 from rostra.common.model.first_index import NO_BACKUP, Saved
@@ -123,9 +123,9 @@ class ServerOnEtcd(EtcdRole):
 class FormerLog:
     """The Raft log of a node that now keeps its log on etcd."""
 
-    def __init__(self, folder: Path, members: Members, prefix: str, *, may_begin: bool) -> None:
+    def __init__(self, directory: Path, members: Members, prefix: str, *, may_begin: bool) -> None:
         """``may_begin``: the operator wants a new log on etcd."""
-        self._folder = folder
+        self._directory = directory
         self._members = members
         self._prefix = prefix
         self._may_begin = may_begin
@@ -133,8 +133,8 @@ class FormerLog:
     async def put_aside(self) -> None:
         """Renames the log, if there is one. Raises ``ConfigError`` if etcd has no log yet and the operator has not asked for a new one: a
         wrong prefix or a wrong etcd would mean an empty catalog."""
-        former = self._folder / "consensus"
-        for file in (self._folder / "raft" / FILE, former / FILE):
+        former = self._directory / "consensus"
+        for file in (self._directory / "raft" / FILE, former / FILE):
             if file.exists():
                 raise ConfigError([f"{file}: is for the built-in Raft. How to recover an etcd cluster: {GUIDE}"])
         if not (former / LOG_FILE).exists():
@@ -142,11 +142,11 @@ class FormerLog:
         if not self._may_begin and not (await self._members.range(get(Keys(self._prefix).cluster).request_range)).kvs:
             problem = f"{former} has a Raft log, and etcd has no log at {self._prefix}: check the endpoints and the prefix"
             raise ConfigError([f"{problem}. To move the catalog to etcd, set etcd.first_index ({GUIDE})"])
-        kept = self._folder / FORMER
+        kept = self._directory / FORMER
         if kept.exists():
             raise RostraError(f"{kept} is there already: move it out of the data directory")
         former.rename(kept)
-        sync_folder(self._folder)
+        sync_directory(self._directory)
         log.warning("the log is now on etcd; the former Raft log is not used", extra={"kept": kept})
 
 

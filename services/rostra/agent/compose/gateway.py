@@ -27,7 +27,7 @@ from rostra.agent.tls.contexts import server_context
 from rostra.agent.tls.credentials import door_credentials
 from rostra.agent.upstream.elections import Elections
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.first_use import made_at_first_use
 from rostra.common.model.servers import RaftSource
 from rostra.common.role_clients.access import AccessClient
@@ -136,7 +136,7 @@ def build_http(
         election=Elections(process).survey,
         processes=control.node.processes,
         other_metrics=control.node.metrics,
-        authorities=AuthorityFiles(AdmissionFolder(settings.server.data_dir)).read if settings.keeps_certificates else None,
+        authorities=AuthorityFiles(AdmissionDirectory(settings.server.data_dir)).read if settings.keeps_certificates else None,
         members_version=lambda: gossip_hint and gossip_hint.mark(identity.id),
         services_version=lambda: local_hint and local_hint.mark(identity.id),
         callers=hub.callers,

@@ -16,7 +16,7 @@ from msgspec.structs import asdict, replace
 
 from rostra.agent.context import ProcessContext, Service
 from rostra.common.access.modes import NODE_TAG
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import BOOTSTRAP_TAG, CLIENT_ROLE, DEV_JOIN_TAG, ENGINE_TAG, ETCD, EXPECT_TAG, ROLE_TAG, SERVER_ROLE
@@ -176,7 +176,7 @@ def _first_backup_tag(settings: Settings, identity: Identity) -> dict[str, str]:
 
 def _has_secrets_of_log(settings: Settings) -> bool:
     """Only a verified server tells an epoch, so a holder of the gossip key cannot change this."""
-    papers = AdmissionFolder(settings.server.data_dir).read_papers() if settings.admission.is_on else None
+    papers = AdmissionDirectory(settings.server.data_dir).read_papers() if settings.admission.is_on else None
     return papers is not None and papers.epoch > 0
 
 

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 def build(process: ProcessContext, members: GossipClient) -> NodeLink:
     """Builds the parts that start before the services, and so still report while those stop."""
     settings, wiring = process.settings, process.wiring
-    address = process.folder.socket(settings.roles.run[0]) if process.folder is not None else ""
+    address = process.directory.socket(settings.roles.run[0]) if process.directory is not None else ""
     if address and settings.roles.dev_dir:
         address = settings.roles.dev_addr
     own = OwnProcess(settings, address, process.tokens, reload=process.reloader.reload, stop=process.stop, publishers=process.publishers)

@@ -1,4 +1,4 @@
-"""Reads and writes the registrations in the data folder of a Consul agent. Each is a JSON file:
+"""Reads and writes the registrations in the data directory of a Consul agent. Each is a JSON file:
 
 ``services/*``      ``{Service, Token}``
 ``checks/*``        ``{Check, ChkType, Token}``; ``ChkType`` is the definition, and null for maintenance
@@ -71,11 +71,11 @@ class _HeartbeatFile(Struct, rename="pascal"):
     output: str = ""
 
 
-def files_in(folder: Path, part: str) -> list[Path]:
-    """The files in one part of the folder, without those that Consul had not finished writing."""
-    if not (folder / part).is_dir():
+def files_in(directory: Path, part: str) -> list[Path]:
+    """The files in one part of the directory, without those that Consul had not finished writing."""
+    if not (directory / part).is_dir():
         return []
-    return sorted(path for path in (folder / part).iterdir() if path.is_file() and not path.name.endswith("tmp"))
+    return sorted(path for path in (directory / part).iterdir() if path.is_file() and not path.name.endswith("tmp"))
 
 
 def file_name(entry_id: str) -> str:

@@ -1,4 +1,4 @@
-"""The way back: replaces the registrations in Consul's files with those that rostra has now, and sets rostra's folder aside.
+"""The way back: replaces the registrations in Consul's files with those that rostra has now, and sets rostra's directory aside.
 
 Without this, Consul would start with the services and the maintenance of the day of the move. Every step can be repeated, and the last one
 is the rename, so a run that was interrupted is simply run again.
@@ -16,10 +16,10 @@ from typing import Final, NamedTuple
 
 from rostra.agent.consul import files
 from rostra.agent.consul.take_over import RECEIPT, read_receipt, require_stopped, require_unchanged
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.tokens import FILE as TOKENS
-from rostra.common.files.durable import changing_folder, make_folder, replace_file
-from rostra.common.files.shared_folder import OWN, is_in_consuls
+from rostra.common.files.durable import changing_directory, make_directory, replace_file
+from rostra.common.files.shared_directory import OWN, is_in_consuls
 from rostra.common.model.catalog import Check, Service
 from rostra.config.values import ALL_ROLES
 from rostra.errors import BadRequest
@@ -28,7 +28,7 @@ from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlState, TtlStates
 
 ORIGINALS: Final = "consul-before"
-"""In rostra's folder: a copy of the files that are replaced. It also says that the way back has begun."""
+"""In rostra's directory: a copy of the files that are replaced. It also says that the way back has begun."""
 _PARTS: Final = (files.SERVICES, files.CHECKS, files.HEARTBEATS)
 
 
@@ -41,27 +41,27 @@ class GivenBack(NamedTuple):
     newer: dict[str, list[str]]
 
 
-def give_back(folder: Path) -> GivenBack:
-    """Raises ``RostraError`` if an agent runs on the folder, or if Consul has newer registrations than rostra."""
-    own = folder / OWN
+def give_back(directory: Path) -> GivenBack:
+    """Raises ``RostraError`` if an agent runs on the directory, or if Consul has newer registrations than rostra."""
+    own = directory / OWN
     if not is_in_consuls(own) or not (own / RECEIPT).exists():
-        raise BadRequest(f"{folder} is no data directory of Consul that rostra has taken over, or it was given back already")
-    if (folder / "serf").stat().st_uid != os.geteuid():
-        raise BadRequest(f"Consul could not read the new files: run this command as the user that owns {folder / 'serf'}")
-    require_stopped(folder)
-    locked = DataFolder(own, ALL_ROLES)
+        raise BadRequest(f"{directory} is no data directory of Consul that rostra has taken over, or it was given back already")
+    if (directory / "serf").stat().st_uid != os.geteuid():
+        raise BadRequest(f"Consul could not read the new files: run this command as the user that owns {directory / 'serf'}")
+    require_stopped(directory)
+    locked = DataDirectory(own, ALL_ROLES)
     try:
         if not (own / ORIGINALS).exists():
             require_unchanged(own)
         with contextlib.closing(LocalStore(own / "local")) as store:
             records = list(store.open().values())
         wanted = _as_files(records, TtlStates(own / "local" / "ttl"))
-        _keep_originals(folder, own / ORIGINALS)
-        _replace_registrations(folder, wanted, read_receipt(own).left)
+        _keep_originals(directory, own / ORIGINALS)
+        _replace_registrations(directory, wanted, read_receipt(own).left)
         if (own / TOKENS).exists():
-            _write(folder, TOKENS, (own / TOKENS).read_bytes())
-        kept_at = next(path for number in itertools.count(1) if not (path := folder / f"{OWN}.old-{number}").exists())
-        with changing_folder(folder):
+            _write(directory, TOKENS, (own / TOKENS).read_bytes())
+        kept_at = next(path for number in itertools.count(1) if not (path := directory / f"{OWN}.old-{number}").exists())
+        with changing_directory(directory):
             own.rename(kept_at)
     finally:
         locked.release()
@@ -71,7 +71,7 @@ def give_back(folder: Path) -> GivenBack:
 
 
 def _as_files(records: list[Registered], heartbeats: TtlStates) -> dict[str, bytes]:
-    """The content of each file that Consul needs, by its path in the data folder."""
+    """The content of each file that Consul needs, by its path in the data directory."""
     names = {record.entry.id: record.entry.name for record in records if isinstance(record.entry, Service)}
     wanted = {}
     for record in records:
@@ -88,30 +88,30 @@ def _as_files(records: list[Registered], heartbeats: TtlStates) -> dict[str, byt
     return wanted
 
 
-def _keep_originals(folder: Path, originals: Path) -> None:
+def _keep_originals(directory: Path, originals: Path) -> None:
     if originals.exists():
         return
     new = originals.with_name(f"{ORIGINALS}.new")
     if new.exists():
         shutil.rmtree(new)
-    make_folder(new)
-    for path in (*(path for part in _PARTS for path in files.files_in(folder, part)), *folder.glob(TOKENS)):
-        _write(new, str(path.relative_to(folder)), path.read_bytes())
-    with changing_folder(originals.parent):
+    make_directory(new)
+    for path in (*(path for part in _PARTS for path in files.files_in(directory, part)), *directory.glob(TOKENS)):
+        _write(new, str(path.relative_to(directory)), path.read_bytes())
+    with changing_directory(originals.parent):
         new.rename(originals)
 
 
-def _replace_registrations(folder: Path, wanted: dict[str, bytes], left: list[str]) -> None:
+def _replace_registrations(directory: Path, wanted: dict[str, bytes], left: list[str]) -> None:
     """Files that rostra did not take stay."""
     for name, content in wanted.items():
-        _write(folder, name, content)
+        _write(directory, name, content)
     for part in _PARTS:
-        for path in files.files_in(folder, part):
+        for path in files.files_in(directory, part):
             if (name := f"{part}/{path.name}") not in wanted and name not in left:
-                with changing_folder(path.parent):
+                with changing_directory(path.parent):
                     path.unlink()
 
 
-def _write(folder: Path, name: str, content: bytes) -> None:
-    make_folder((folder / name).parent)
-    replace_file(folder / name, content)
+def _write(directory: Path, name: str, content: bytes) -> None:
+    make_directory((directory / name).parent)
+    replace_file(directory / name, content)

@@ -1,4 +1,4 @@
-"""The services, checks and heartbeats in the data folder of a Consul agent, and which of them rostra can take."""
+"""The services, checks and heartbeats in the data directory of a Consul agent, and which of them rostra can take."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ class Registrations:
     """``services``, ``checks`` and ``heartbeats`` by ID. ``left`` has the reason for each file that cannot be taken. A service is left with
     a check that is left, because it would look healthy without it. Raises ``OSError``."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.services: dict[str, Registered] = {}
         self.checks: dict[str, Registered] = {}
         self.heartbeats: dict[str, TtlState] = {}
         self.left: dict[Path, str] = {}
-        self._folder = folder
+        self._directory = directory
         checks = list(self._read(files.CHECKS, files.read_check))
         unchecked = self._leave_invalid(checks)
         gone = self._take_services(unchecked)
@@ -39,7 +39,7 @@ class Registrations:
         self.heartbeats |= {state.check_id: state for _, state in self._read(files.HEARTBEATS, files.read_heartbeat)}
 
     def _read(self, part: str, read: Callable[[bytes], Found]) -> Iterator[tuple[Path, Found]]:
-        for path in files.files_in(self._folder, part):
+        for path in files.files_in(self._directory, part):
             try:
                 yield path, read(path.read_bytes())
             except ValueError as error:

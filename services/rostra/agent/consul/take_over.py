@@ -1,7 +1,7 @@
 """Takes over what a Consul agent has stored: node ID, tokens, gossip keys and peers, services, checks, heartbeats and maintenance.
 
-Consul's files are only read. rostra's folder is built under another name and then renamed, so it exists only when it is complete. After a
-crash the next start begins again; after the rename nothing is taken again, so a service that is deregistered later stays away.
+Consul's files are only read. rostra's directory is built under another name and then renamed, so it exists only when it is complete. After
+a crash the next start begins again; after the rename nothing is taken again, so a service that is deregistered later stays away.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from msgspec import Struct
 from rostra.agent.consul import files
 from rostra.agent.consul.registrations import Registrations
 from rostra.agent.tokens import FILE as TOKENS
-from rostra.common.files.durable import changing_folder, make_folder, replace_file
+from rostra.common.files.durable import changing_directory, make_directory, replace_file
 from rostra.common.model.catalog import HealthStatus
 from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.config import Settings
@@ -41,7 +41,7 @@ POOLS: Final = {"lan": "local", "wan": "remote"}
 
 
 class Receipt(Struct):
-    """``digests`` has the SHA-256 of each of Consul's files at the takeover, by path in its folder. ``left`` has the paths that were not
+    """``digests`` has the SHA-256 of each of Consul's files at the takeover, by path in its directory. ``left`` has the paths that were not
     taken."""
 
     digests: dict[str, str] = {}
@@ -49,7 +49,7 @@ class Receipt(Struct):
 
 
 def take_over(settings: Settings) -> None:
-    """Makes rostra's folder in a data folder of Consul, unless it exists. Any number of processes may call this at once. Raises
+    """Makes rostra's directory in a data directory of Consul, unless it exists. Any number of processes may call this at once. Raises
     ``RostraError`` if Consul runs, if it has run since the takeover, or if a server would begin a catalog with lower indexes."""
     own = Path(settings.server.data_dir)
     try:
@@ -65,16 +65,16 @@ def take_over(settings: Settings) -> None:
         raise RostraError(f"Consul's data directory {own.parent} is not taken over: {error.filename}: {error.strerror}: {advice}") from None
 
 
-def require_stopped(folder: Path) -> None:
-    """Raises ``RostraError`` if Consul runs on the folder. Consul keeps its list of members open for writing, and Linux gives no read lease
-    on such a file (fcntl(2)). Where there are no leases, this is not known."""
+def require_stopped(directory: Path) -> None:
+    """Raises ``RostraError`` if Consul runs on the directory. Consul keeps its list of members open for writing, and Linux gives no read
+    lease on such a file (fcntl(2)). Where there are no leases, this is not known."""
     if not hasattr(fcntl, "F_SETLEASE"):
         return
     try:
-        with open(folder / "serf" / "local.snapshot", "rb") as file:
+        with open(directory / "serf" / "local.snapshot", "rb") as file:
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
     except BlockingIOError:
-        raise RostraError(f"a Consul agent runs on {folder}: stop it first ({GUIDE}), or give rostra another data directory") from None
+        raise RostraError(f"a Consul agent runs on {directory}: stop it first ({GUIDE}), or give rostra another data directory") from None
     except OSError:
         return
 
@@ -87,11 +87,11 @@ def read_receipt(own: Path) -> Receipt:
 
 
 @contextlib.contextmanager
-def _alone_in(folder: Path) -> Iterator[None]:
-    """Waits for the other processes of this node. The lock is on the folder itself, so that it gets no further file."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def _alone_in(directory: Path) -> Iterator[None]:
+    """Waits for the other processes of this node. The lock is on the directory itself, so that it gets no further file."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        with contextlib.suppress(OSError):  # a file system without locks, of which `DataFolder` warns
+        with contextlib.suppress(OSError):  # a file system without locks, of which `DataDirectory` warns
             fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
     finally:
@@ -126,48 +126,48 @@ def require_unchanged(own: Path) -> None:
         )
 
 
-def _digests(folder: Path) -> dict[str, str]:
-    paths = (path for part in ("serf", files.SERVICES, files.CHECKS, files.HEARTBEATS) for path in files.files_in(folder, part))
-    return {str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest() for path in paths}
+def _digests(directory: Path) -> dict[str, str]:
+    paths = (path for part in ("serf", files.SERVICES, files.CHECKS, files.HEARTBEATS) for path in files.files_in(directory, part))
+    return {str(path.relative_to(directory)): hashlib.sha256(path.read_bytes()).hexdigest() for path in paths}
 
 
 def _build(own: Path) -> None:
-    folder, new = own.parent, own.with_name(f"{own.name}.new")
+    directory, new = own.parent, own.with_name(f"{own.name}.new")
     if new.exists():
         shutil.rmtree(new)
-    make_folder(new)
-    digests = _digests(folder)
-    _take_identity(folder, new)
-    _take_gossip(folder, new / "gossip")
-    found = Registrations(folder)
+    make_directory(new)
+    digests = _digests(directory)
+    _take_identity(directory, new)
+    _take_gossip(directory, new / "gossip")
+    found = Registrations(directory)
     for path, reason in found.left.items():
         log.warning("not taken over from Consul", extra={"file": path, "reason": reason})
     _store(found, new / "local")
-    replace_file(new / RECEIPT, msgspec.json.encode(Receipt(digests, [str(path.relative_to(folder)) for path in found.left])))
-    with changing_folder(folder):
+    replace_file(new / RECEIPT, msgspec.json.encode(Receipt(digests, [str(path.relative_to(directory)) for path in found.left])))
+    with changing_directory(directory):
         new.rename(own)
     counts = {"services": len(found.services), "checks": len(found.checks), "not_taken": len(found.left)}
     log.info("took over Consul's data folder, and left its files as they are", extra={"own_folder": own, **counts})
 
 
-def _take_identity(folder: Path, new: Path) -> None:
-    if (file := folder / "node-id").exists():
+def _take_identity(directory: Path, new: Path) -> None:
+    if (file := directory / "node-id").exists():
         try:
             node_id = uuid.UUID(file.read_text().strip())
         except ValueError:
             raise RostraError(f"{file} has no UUID; restore it, or remove the file to become a new node") from None
         replace_file(new / "node-id", f"{node_id}\n".encode())
-    if (folder / TOKENS).exists():
-        replace_file(new / TOKENS, (folder / TOKENS).read_bytes())
+    if (directory / TOKENS).exists():
+        replace_file(new / TOKENS, (directory / TOKENS).read_bytes())
 
 
-def _take_gossip(folder: Path, new: Path) -> None:
+def _take_gossip(directory: Path, new: Path) -> None:
     """The peers let an agent without ``retry_join`` find its cluster, as Consul would."""
-    make_folder(new)
+    make_directory(new)
     for pool, theirs in POOLS.items():
-        if (keyring := folder / "serf" / f"{theirs}.keyring").exists():
+        if (keyring := directory / "serf" / f"{theirs}.keyring").exists():
             replace_file(new / f"{pool}.keyring", keyring.read_bytes())
-        if members := files.living_members(folder / "serf" / f"{theirs}.snapshot"):
+        if members := files.living_members(directory / "serf" / f"{theirs}.snapshot"):
             PoolStorage(new, pool).save_peers(KnownPeers(addresses=tuple(members.values())))
 
 

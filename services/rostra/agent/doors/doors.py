@@ -69,8 +69,8 @@ def build_doors(
     recipient = Recipient(process.identity, roles.run, roles.observer, cluster)
     if consensus or roles.dev_addr or roles.grpc_addr:
         yield from _tcp_doors(process, control, readiness, consensus, catalog, hub, link_methods, recipient)
-    if process.folder is not None:
-        sockets = [process.folder.socket(role) for role in roles.run]
+    if process.directory is not None:
+        sockets = [process.directory.socket(role) for role in roles.run]
         marked = _for_marks(process, link_methods, lambda context: True)  # the file mode protects the sockets
         yield Door(ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, marked=marked)
     if address := settings.telemetry.metrics_addr:
@@ -118,7 +118,7 @@ def _tcp_doors(
             Listener.SERVER_PORT.value, [address], served, readiness, door_credentials(own), recipient=server, limits=limits("server")
         )
     role_ports = {roles.grpc_addr: _role_door_on_tcp(process, names, rights)} if roles.grpc_addr else {}
-    if has_dev_port := bool(roles.dev_addr) and process.folder is not None:
+    if has_dev_port := bool(roles.dev_addr) and process.directory is not None:
         from rostra.agent.doors.dev_port import dev_port_methods
 
         role_ports[roles.dev_addr] = dev_port_methods(process, rights)

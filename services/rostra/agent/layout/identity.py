@@ -42,10 +42,10 @@ class NodeIdentity(Part):
     name = "identity"
     _facts: NodeFacts
 
-    def __init__(self, loaded: Loaded, wiring: Wiring, folder: Path | None) -> None:
+    def __init__(self, loaded: Loaded, wiring: Wiring, directory: Path | None) -> None:
         self.has_changed = False
         """Gossip has contradicted the facts that the roles were built with, so the process must start again."""
-        self._file = None if folder is None else folder / f"{loaded.settings.roles.run[0]}.identity"
+        self._file = None if directory is None else directory / f"{loaded.settings.roles.run[0]}.identity"
         self.search = IdentitySearch(loaded, wiring, self._file)
         self._wiring = wiring
         self._is_on_etcd = loaded.settings.etcd.is_on
@@ -150,7 +150,7 @@ class NodeIdentity(Part):
             facts = replace(
                 self._facts,
                 token_slots=() if tokens is None else tuple(sorted(tokens.set_by_api)),
-                # The role local gets no servers: only gossip can tell it that its folder is a copy of that of a living node.
+                # The role local gets no servers: only gossip can tell it that its directory is a copy of that of a living node.
                 servers=() if servers is None or self._wiring.is_here("local") else servers.living(),
                 writer_id=self._own.id,
             )

@@ -255,15 +255,15 @@ class IdentitySearch:
 
 def stored_facts(file: Path, settings: Settings) -> NodeFacts | None:
     """Reads ``ROLE.identity``. Returns None if it is missing or corrupt, or if gossip uses the directory for another node."""
-    folder = file.parent
+    directory = file.parent
     try:
         facts = msgspec.json.decode(file.read_bytes(), type=NodeFacts)
-        shares_folder = settings.roles.gossip[0].startswith(UNIX) and (folder / "gossip.lock").exists()
-        if shares_folder and (folder / "node-id").read_text().strip() != facts.identity.id:
+        shares_directory = settings.roles.gossip[0].startswith(UNIX) and (directory / "gossip.lock").exists()
+        if shares_directory and (directory / "node-id").read_text().strip() != facts.identity.id:
             return None
     except (OSError, ValueError, msgspec.DecodeError):
         return None
-    return replace(facts, has_log=facts.has_log and not settings.etcd.is_on and (folder / "consensus" / "log.mdb").exists())
+    return replace(facts, has_log=facts.has_log and not settings.etcd.is_on and (directory / "consensus" / "log.mdb").exists())
 
 
 def setup_of(loaded: Loaded) -> Setup:

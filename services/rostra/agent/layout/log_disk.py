@@ -17,9 +17,9 @@ class LogDisk(Part):
 
     name = "log disk"
 
-    def __init__(self, own: OwnProcess, folder: Path) -> None:
+    def __init__(self, own: OwnProcess, directory: Path) -> None:
         self._own = own
-        self._folder = folder
+        self._directory = directory
 
     async def run(self) -> None:
         while True:
@@ -27,9 +27,9 @@ class LogDisk(Part):
             await next_round()
 
     def _measure(self) -> ProcessDisk:
-        path = os.fsencode(self._folder).decode(errors="replace")
+        path = os.fsencode(self._directory).decode(errors="replace")
         try:
-            found = os.statvfs(self._folder / "consensus")
+            found = os.statvfs(self._directory / "consensus")
         except OSError:
             return ProcessDisk(path=path)
         return ProcessDisk(

@@ -142,9 +142,9 @@ def _running(processes: Sequence[NodeProcess]) -> Mapping[str, NodeProcess]:
     return {role: each for each in processes if each.state in up for role in each.roles}
 
 
-def _has_run_in(folder: Path, role: str) -> bool:
+def _has_run_in(directory: Path, role: str) -> bool:
     """A process locks its role before it reports, and leaves the file behind."""
-    return (folder / f"{role}.lock").exists() or (folder / f"{role}.sock").is_symlink()
+    return (directory / f"{role}.lock").exists() or (directory / f"{role}.sock").is_symlink()
 
 
 def _advice(role: str, other: NodeProcess | None) -> str:

@@ -41,10 +41,10 @@ async def _lacks_local(process: ProcessContext, node: Node) -> bool:
     return not await on_disk(_is_running, process.path, "local")  # it may be starting for the first time
 
 
-def _is_running(folder: Path, role: str) -> bool:
+def _is_running(directory: Path, role: str) -> bool:
     """Reads the process ID in the role's lock file. Testing the lock itself could make a starting process fail."""
     try:
-        os.kill(int((folder / f"{role}.lock").read_text()), 0)
+        os.kill(int((directory / f"{role}.lock").read_text()), 0)
     except (OSError, ValueError, OverflowError):
         return False
     return True

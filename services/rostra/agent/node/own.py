@@ -61,7 +61,7 @@ class OwnProcess:
         self.started = asyncio.Event()
         self.shared_metrics_address = ""
         self.secrets_epoch: Callable[[], int] | None = None
-        """Set in a process that fetches the secrets for its own folder."""
+        """Set in a process that fetches the secrets for its own directory."""
         self.waits_for = ""
         """Why the process is of no use yet, although its roles are ready."""
         self.pinned_cluster: Callable[[], str] = str

@@ -136,7 +136,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self,
         own: OwnProcess,
         gossip: GossipClient,
-        folder: Path | None,
+        directory: Path | None,
         channel_to: Callable[[Path], aio.Channel],
         identity: Identity,
         *,
@@ -156,16 +156,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._own = own
         self._gossip = gossip
         self._isolation = Isolation(gossip, identity.name, identity.datacenter)
-        self._folder = folder
+        self._directory = directory
         self._channel_to = channel_to
         self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
-        self._stored = _read(folder / FILE) if folder is not None else {}
+        self._stored = _read(directory / FILE) if directory is not None else {}
         self._must_store = asyncio.Event()
         may_have_forgotten_local = "local" in self._elsewhere and (not self._stored or FORGOTTEN in self._stored)
         self._awaits_full_gateway = may_have_forgotten_local and has_full_gateway
         # An operator who removes a role deletes only the file.
-        has_lost_folder = folder is not None and (FORGOTTEN in self._stored or not (folder / "gossip" / "lan.peers").exists())
-        self._must_recall_local = may_have_forgotten_local and has_lost_folder and has_services is not None
+        has_lost_directory = directory is not None and (FORGOTTEN in self._stored or not (directory / "gossip" / "lan.peers").exists())
+        self._must_recall_local = may_have_forgotten_local and has_lost_directory and has_services is not None
         """Until local reports or the catalog responds, it is unknown whether the node has had that role."""
         self._local_key = next((key for key in self._stored if key.startswith((BOOT, REACHED_AT))), "")
         """Where the last local process ran. Empty if that is unknown."""
@@ -450,9 +450,9 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         """Notes whether a newly started local process shares the data directory."""
         for process in self._roster.processes:
             is_new = process.id in self._streams and process.id != self._local_id
-            if is_new and "local" in process.roles and process.has_started and self._folder is not None:
+            if is_new and "local" in process.roles and process.has_started and self._directory is not None:
                 self._local_id = process.id
-                self._local_key = BOOT + boot_id() if await on_disk((self._folder / "local.sock").is_socket) else self._address_key
+                self._local_key = BOOT + boot_id() if await on_disk((self._directory / "local.sock").is_socket) else self._address_key
 
     async def _store(self) -> bool:
         """Returns whether the file is up to date."""
@@ -463,26 +463,26 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             expected[FORGOTTEN] = True
         if self._hosts.by_role:
             expected[HOSTS] = dict(self._hosts.by_role)
-        if self._folder is not None and expected != self._stored:
+        if self._directory is not None and expected != self._stored:
             with contextlib.suppress(OSError):  # a full disk must not end gossip
-                await on_disk(replace_file, self._folder / FILE, msgspec.json.encode(expected))
+                await on_disk(replace_file, self._directory / FILE, msgspec.json.encode(expected))
                 self._stored = expected
-        return self._folder is None or expected == self._stored
+        return self._directory is None or expected == self._stored
 
     async def _keep_probing(self) -> None:
         """A process of version 0.2 does not report. It is known by its socket, and so is one that has left its socket behind."""
         while True:
             await next_beat(PROBE_S)
-            if self._folder is not None:
-                sockets = {role: self._folder / f"{role}.sock" for role in self._elsewhere if not self._roster.is_reported(role)}
+            if self._directory is not None:
+                sockets = {role: self._directory / f"{role}.sock" for role in self._elsewhere if not self._roster.is_reported(role)}
                 await asyncio.gather(*(self._probe(role, path) for role, path in sockets.items()))
-                await self._check_former_local(self._folder)
+                await self._check_former_local(self._directory)
 
-    async def _check_former_local(self, folder: Path) -> None:
+    async def _check_former_local(self, directory: Path) -> None:
         """Expects local if it has left services behind. Otherwise they would keep their last health status."""
         if self._has_services is None or "local" not in self._elsewhere or "local" in self._roster.to_expect:
             return
-        has_sign = self._awaits_full_gateway or await on_disk((folder / "local").is_dir)
+        has_sign = self._awaits_full_gateway or await on_disk((directory / "local").is_dir)
         with contextlib.suppress(RostraError):  # the next probe tries again
             if (has_sign or self._must_recall_local) and await self._has_services(has_sign):
                 self._roster.expect("local")

@@ -1,6 +1,6 @@
 """What DNS and the gateway need in a process that belongs to no node (docs/design/processes.md).
 
-``folder``           the temporary folder for its certificate and token
+``directory``           the temporary directory for its certificate and token
 ``servers``          finds the servers by ``-servers``, then by their member list
 ``gossip_servicer``  GossipService, read from a server
 ``reports``          tells the leader that the replica is connected

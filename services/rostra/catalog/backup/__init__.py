@@ -14,6 +14,6 @@
 ``lost_cluster``    whether this cluster has begun empty beside the backups of another; pure
 ``retention``       which of them stay; pure
 ``sealing``         whether a backup is sealed, and has the secrets of the cluster
-``destinations``    a folder, or a bucket of S3
+``destinations``    a directory, or a bucket of S3
 ``announcer``       tells all nodes how the scheduled backups go
 """

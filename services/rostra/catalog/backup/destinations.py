@@ -1,4 +1,4 @@
-"""Writes scheduled backups to their place: a folder, or a bucket of S3. Every method blocks, so it is for a thread.
+"""Writes scheduled backups to their place: a directory, or a bucket of S3. Every method blocks, so it is for a thread.
 
 Both classes have the same methods. The name of a file is only visible when the file is complete.
 """
@@ -14,9 +14,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO, Final
 
-from rostra.common.backup.places import Bucket, Folder, Stored
+from rostra.common.backup.places import Bucket, Directory, Stored
 from rostra.common.backup.schedule import bucket_and_prefix
-from rostra.common.files.durable import changing_folder, make_folder
+from rostra.common.files.durable import changing_directory, make_directory
 from rostra.common.system import sync_file
 
 MB: Final = 1_000_000
@@ -33,7 +33,7 @@ class NoRoom(OSError):
 
 
 class Unmounted(OSError):
-    """The file system that had the folder is no longer mounted."""
+    """The file system that had the directory is no longer mounted."""
 
 
 def is_gone(error: Exception) -> bool:
@@ -44,8 +44,8 @@ def is_gone(error: Exception) -> bool:
     return isinstance(response, dict) and response.get("Error", {}).get("Code") == "NoSuchBucket"
 
 
-def destination_at(text: str) -> FolderDestination | BucketDestination:
-    return BucketDestination(*parts) if (parts := bucket_and_prefix(text)) else FolderDestination(Path(text))
+def destination_at(text: str) -> DirectoryDestination | BucketDestination:
+    return BucketDestination(*parts) if (parts := bucket_and_prefix(text)) else DirectoryDestination(Path(text))
 
 
 def check_room(draft: IO[bytes], final_size: int, data_dir: Path | None) -> None:
@@ -72,7 +72,7 @@ def rewind(draft: IO[bytes]) -> None:
     draft.seek(0)
 
 
-class FolderDestination(Folder):
+class DirectoryDestination(Directory):
     """It is created if it is missing, but not in place of a file system that was mounted there."""
 
     kind = "folder"
@@ -82,7 +82,7 @@ class FolderDestination(Folder):
     def __init__(self, path: Path) -> None:
         super().__init__(path)
         self._mount_point = ""
-        """That of the folder at the last listing."""
+        """That of the directory at the last listing."""
 
     def files(self, prefix: str = "") -> list[Stored]:
         try:
@@ -95,14 +95,14 @@ class FolderDestination(Folder):
     def draft(self, prefix: str) -> IO[bytes]:
         """An empty file on this machine, which only this user can read. It takes the place of an earlier draft."""
         self._require_mount()
-        make_folder(self._path)
+        make_directory(self._path)
         path = self._path / f".{prefix}draft"
         path.unlink(missing_ok=True)
         return open(path, "x+b", opener=lambda name, flags: os.open(name, flags, 0o600))
 
     def publish(self, draft: IO[bytes], name: str) -> None:
         """Stores the synced draft durably under the name."""
-        with changing_folder(self._path):
+        with changing_directory(self._path):
             os.rename(draft.name, self._path / name)
 
     def discard(self, draft: IO[bytes]) -> None:
@@ -115,7 +115,7 @@ class FolderDestination(Folder):
 
     def put(self, name: str, data: bytes) -> None:
         """Stores a small file durably. Several servers may do so at once."""
-        with changing_folder(self._path), suppress(FileExistsError), open(self._path / name, "xb") as file:
+        with changing_directory(self._path), suppress(FileExistsError), open(self._path / name, "xb") as file:
             append(file, data)
             sync_file(file.fileno())
 

@@ -19,7 +19,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import ONLY
 from rostra.common.backup.records import RestoreProgress
 from rostra.common.files.disk_threads import on_disk
-from rostra.common.files.durable import changing_folder
+from rostra.common.files.durable import changing_directory
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.errors import BadRequest, RostraError
@@ -95,5 +95,5 @@ class FirstRestore:
             log.info("progress of the first restore", extra={"step": step, "percent": 100 * done // max(total, 1)})
 
     def _delete(self) -> None:
-        with changing_folder(self._file.parent):
+        with changing_directory(self._file.parent):
             self._file.unlink()

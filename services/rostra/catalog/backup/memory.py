@@ -23,7 +23,7 @@ _CGROUPS: Final = {
     "": ("sys/fs/cgroup", "memory.max", "memory.current", ("active_file", "inactive_file")),
     "memory": ("sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", ("total_active_file", "total_inactive_file")),
 }
-"""For version 2 and version 1: the folder, the files with the limit and the usage, and the figures of the page cache, which the kernel
+"""For version 2 and version 1: the directory, the files with the limit and the usage, and the figures of the page cache, which the kernel
 gives back."""
 
 
@@ -59,10 +59,10 @@ def _free_in_cgroups(root: Path, controllers: str, group: Path) -> Iterator[tupl
     """The limits of all groups above also hold. In a container, only the top one may be visible."""
     mount, limit_file, usage_file, caches = _CGROUPS[controllers]
     for each in (group, *group.parents):
-        folder = root / mount / each
+        directory = root / mount / each
         with contextlib.suppress(OSError, ValueError):  # a group without a limit has no such file, or "max" in it
-            limit, used = int((folder / limit_file).read_text()), int((folder / usage_file).read_text())
-            figures = _figures(folder / "memory.stat")
+            limit, used = int((directory / limit_file).read_text()), int((directory / usage_file).read_text())
+            figures = _figures(directory / "memory.stat")
             yield limit - used + sum(figures.get(name, 0) for name in caches), f"the limit of {limit // MIB} MiB (cgroup)"
 
 

@@ -21,7 +21,7 @@ from urllib.parse import quote
 
 from rostra.catalog import metrics
 from rostra.catalog.backup.backup import Backup
-from rostra.catalog.backup.destinations import FolderDestination, NoRoom, append, check_room, destination_at, is_gone, rewind
+from rostra.catalog.backup.destinations import DirectoryDestination, NoRoom, append, check_room, destination_at, is_gone, rewind
 from rostra.catalog.backup.lost_cluster import NOTE, NOTE_ENDING, Past, lost_backup
 from rostra.catalog.backup.mark import recovery_mark
 from rostra.catalog.backup.restore_upload import CHUNK_BYTES, MAX_FILE_BYTES
@@ -247,7 +247,7 @@ class BackupSchedule:
         self._has_lost_cluster = lost is not None and (has_note or is_new_here)
         if lost is not None and self._has_lost_cluster:
             troubles.report(LOST_CLUSTER, f"Its last backup is {lost.name}. The note is {note}. Both are in {self._to}.")
-            self._look_at = min(self._look_at, asyncio.get_running_loop().time() + FolderDestination.look_s)
+            self._look_at = min(self._look_at, asyncio.get_running_loop().time() + DirectoryDestination.look_s)
             if not has_note:
                 self._first_s = min(self._first_s, int(self._clock()))
                 try:
@@ -402,7 +402,7 @@ class BackupSchedule:
         try:
             await on_disk(check_room, draft, size, self._data_dir)
         except NoRoom:
-            if not isinstance(self._destination, FolderDestination):
+            if not isinstance(self._destination, DirectoryDestination):
                 raise
             files = await self._own_files()
             await self._make_room(draft, size if is_last or not files else max(size, files[0].size), files)

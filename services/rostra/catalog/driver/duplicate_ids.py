@@ -1,7 +1,7 @@
 """A node is its ID: refuses a write that would give one machine the entry of another (docs/design/catalog.md#node-identity).
 
 Commands name a node by its name. So a second machine with that name would rewrite the services of the first. And a known ID under a new
-name is a renamed node, so two machines with copies of one data folder would remove each other again and again.
+name is a renamed node, so two machines with copies of one data directory would remove each other again and again.
 
 The refusal comes before the log, because every version must apply what is in the log in the same way (see ``state``). This module is pure.
 """

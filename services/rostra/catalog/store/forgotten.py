@@ -1,7 +1,7 @@
 """Upper bounds for the indexes of removals that are no longer remembered one by one (docs/design/keys.md).
 
 Each entry says that names with a prefix were last removed at an index or before. A full table folds neighbours into their common prefix,
-at the place where they are most alike. So the removals in one folder do not move the index of another, and no index ever falls.
+at the place where they are most alike. So the removals in one directory do not move the index of another, and no index ever falls.
 """
 
 from __future__ import annotations

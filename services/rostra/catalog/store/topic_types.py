@@ -116,11 +116,11 @@ def changed_key_entries(store: Store, topic: Topic, keys: Iterable[str], index: 
     prefix, separator = map(key_bytes, prefix_and_separator(topic))
     names: dict[bytes, bool] = {}
     for key in changed:
-        folder = cut_key(key, prefix, separator) if separator else None
-        if folder is None:
+        directory = cut_key(key, prefix, separator) if separator else None
+        if directory is None:
             names[key] = key in store.keys
-        elif folder not in names:
-            names[folder] = key in store.keys or next(key_entries(store, keys_topic(folder), sees), None) is not None
+        elif directory not in names:
+            names[directory] = key in store.keys or next(key_entries(store, keys_topic(directory), sees), None) is not None
     return [Entry(key_text(name), 0, KeyValue(name) if is_there else None) for name, is_there in names.items()]
 
 

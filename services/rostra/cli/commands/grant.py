@@ -34,8 +34,8 @@ session_prefix "" { policy = "read" }
 query_prefix "" { policy = "read" }
 """
 """Without the keyring, tokens, keys and events: these may have secrets."""
-FOLDER: Final = ".config/rostra"
-"""For the authority, in the person's home folder."""
+DIRECTORY: Final = ".config/rostra"
+"""For the authority, in the person's home directory."""
 HTTPS_PORT: Final = 8501
 NOT_SERVED: Final = 501
 PROBE_S: Final = 3.0
@@ -268,7 +268,7 @@ def _authorities(api: Api) -> str:
     one. Only certificates, because the text goes into a script."""
     answer = api.ask("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
     texts = [each["RootCert"] for each in json.loads(answer.body)["Roots"]] if answer.status == OK else []
-    if api.settings.ca_file and not (texts and f"/{FOLDER}/authority-" in api.settings.ca_file):
+    if api.settings.ca_file and not (texts and f"/{DIRECTORY}/authority-" in api.settings.ca_file):
         texts.append(text_of(f"@{api.settings.ca_file}", "ca-file"))
     return "".join(f"{each}\n" for each in dict.fromkeys(_CERTIFICATE.findall("".join(texts))))
 
@@ -329,8 +329,8 @@ def _script(name: str, way: Way, secret: str, undo: str) -> str:
         lines.append(f"export CONSUL_TLS_SERVER_NAME={shlex.quote(way.server_name)}")
     if way.authorities:
         lines += [
-            f'export CONSUL_CACERT="$HOME/{FOLDER}/authority-{hashlib.sha256(way.authorities.encode()).hexdigest()[:16]}.pem"',
-            f'mkdir -p "$HOME/{FOLDER}" && cat > "$CONSUL_CACERT.$$" <<\'END\' && mv -f "$CONSUL_CACERT.$$" "$CONSUL_CACERT"',
+            f'export CONSUL_CACERT="$HOME/{DIRECTORY}/authority-{hashlib.sha256(way.authorities.encode()).hexdigest()[:16]}.pem"',
+            f'mkdir -p "$HOME/{DIRECTORY}" && cat > "$CONSUL_CACERT.$$" <<\'END\' && mv -f "$CONSUL_CACERT.$$" "$CONSUL_CACERT"',
             f"{way.authorities}END",
         ]
     return "".join(f"{line}\n" for line in lines)

@@ -17,7 +17,7 @@ from rostra.cli.files import FOR_OWNER
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line, reason_of
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
-from rostra.common.files.durable import make_folder, sync_folder
+from rostra.common.files.durable import make_directory, sync_directory
 from rostra.common.model.addresses import host_port
 from rostra.common.system import sync_file
 from rostra.errors import BadRequest, Conflict, Unavailable
@@ -54,7 +54,7 @@ def run(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     if not options.arguments or not options.arguments[0]:
         raise BadRequest("Specify the directory for the secrets: rostra init DIR")
-    folder = options.arguments[0]
+    directory = options.arguments[0]
     servers = server_addresses(options.servers)
     datacenter, domain = _names(options.datacenter, options.domain)
     from rostra.agent.admission.entry import new_heritage
@@ -70,8 +70,8 @@ def run(arguments: Sequence[str]) -> None:
         "authority.pem": cluster.heritage.authority,
         **({"backup.key": identity} if identity else {}),
     }
-    _write_all(folder, files)
-    print_line(_next_steps(folder, cluster))
+    _write_all(directory, files)
+    print_line(_next_steps(directory, cluster))
 
 
 def server_addresses(values: Sequence[str]) -> tuple[str, ...]:
@@ -101,29 +101,29 @@ def _names(datacenter: str, domain: str) -> tuple[str, str]:
     return datacenter, domain
 
 
-def _write_all(folder: str, files: Mapping[str, str]) -> None:
+def _write_all(directory: str, files: Mapping[str, str]) -> None:
     """Writes all files, or leaves none."""
-    paths = {os.path.join(folder, name): text for name, text in files.items()}
+    paths = {os.path.join(directory, name): text for name, text in files.items()}
     if present := next(filter(os.path.lexists, paths), None):
         raise Conflict(f"{present} already exists: choose an empty directory. New secrets would not fit a cluster that has these")
     with contextlib.ExitStack() as undo:
         try:
-            if not os.path.isdir(folder):
-                make_folder(Path(folder))
-                undo.callback(os.rmdir, folder)
+            if not os.path.isdir(directory):
+                make_directory(Path(directory))
+                undo.callback(os.rmdir, directory)
             for path, text in paths.items():
                 with open(path, "xb", opener=lambda name, flags: os.open(name, flags, FOR_OWNER)) as file:
                     undo.callback(os.unlink, path)
                     file.write(text.encode())
                     file.flush()
                     sync_file(file.fileno())
-            sync_folder(Path(folder))
+            sync_directory(Path(directory))
         except OSError as error:
-            raise Unavailable(f"Error writing {error.filename or folder}: {reason_of(error)}") from None
+            raise Unavailable(f"Error writing {error.filename or directory}: {reason_of(error)}") from None
         undo.pop_all()
 
 
-def _next_steps(folder: str, cluster: ClusterFile) -> str:
+def _next_steps(directory: str, cluster: ClusterFile) -> str:
     join = "" if cluster.servers else " -retry-join SERVER"
     count = len(cluster.servers) or 3
     copy = "the server only, and start it" if count == 1 else f"the {count} servers only, and start them in any order"
@@ -133,13 +133,13 @@ def _next_steps(folder: str, cluster: ClusterFile) -> str:
         else "Backups are not sealed: anyone who can read a backup can impersonate a server."
     )
     return f"""\
-Wrote the secrets of a new cluster to {folder}
+Wrote the secrets of a new cluster to {directory}
 
 Copy cluster.json to {copy}. -bootstrap-expect must be the total number of servers:
     rostra agent -init-from cluster.json -bootstrap-expect {count}{join} -data-dir /var/lib/rostra -ui -https-bind 0.0.0.0 -https-port 8501
 Copy the invite file to each client, and start its agent:
     rostra agent -invite-file invite{join} -data-dir /var/lib/rostra
 To run commands on one of these machines, load the management token:
-    . {shlex.quote(os.path.join(os.curdir, folder, "admin.env"))}
+    . {shlex.quote(os.path.join(os.curdir, directory, "admin.env"))}
 
 {backups}"""

@@ -1,4 +1,4 @@
-"""``rostra move back``: gives the data folder of an agent back to Consul. Asks no agent."""
+"""``rostra move back``: gives the data directory of an agent back to Consul. Asks no agent."""
 
 from __future__ import annotations
 

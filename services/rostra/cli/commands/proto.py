@@ -29,9 +29,9 @@ def run(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     if not any(options.arguments):
         raise BadRequest("Missing DIR argument")
-    folder = Path(options.arguments[0], "rostra", "v1")
-    folder.mkdir(parents=True, exist_ok=True)
+    directory = Path(options.arguments[0], "rostra", "v1")
+    directory.mkdir(parents=True, exist_ok=True)
     for file in sorted(files("rostra.v1").iterdir(), key=str):
         if file.name.endswith(".proto") and file.name not in BETWEEN_AGENTS:
-            (folder / file.name).write_bytes(file.read_bytes())
-            print_line(str(folder / file.name))
+            (directory / file.name).write_bytes(file.read_bytes())
+            print_line(str(directory / file.name))

@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 from rostra.cli import exits
 from rostra.cli.acl.objects import ANONYMOUS
 from rostra.cli.commands import rotate, rotate_backup_key
-from rostra.cli.commands.secrets_folder import EDGE_INVITE, SecretsFolder
+from rostra.cli.commands.secrets_directory import EDGE_INVITE, SecretsDirectory
 from rostra.cli.files import text_of, write_atomically
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
@@ -38,32 +38,32 @@ Then add -etcd-login-revoked"""
 
 def run(arguments: Sequence[str]) -> int:
     options = _parse(arguments)
-    folder = SecretsFolder(options)
-    file, seen = folder.path / STATE_FILE, _patiently(folder.holders)
-    earlier = _read_progress(file) if folder.has_token else None
+    directory = SecretsDirectory(options)
+    file, seen = directory.path / STATE_FILE, _patiently(directory.holders)
+    earlier = _read_progress(file) if directory.has_token else None
     if earlier is None:
-        folder.require_own(seen["Fingerprints"])
+        directory.require_own(seen["Fingerprints"])
     progress = plan(seen, _names(options.stolen), _names(options.keep) if options.keep else None, earlier)
     if progress is earlier:
         print_line(f"Continuing an interrupted run. If a secret has leaked since, delete {file}, and run the command again.")
-    elif (folder.path / "backup.key").exists():
+    elif (directory.path / "backup.key").exists():
         progress.backup_key = ""
-    _require_honest_server(folder.api, progress)
+    _require_honest_server(directory.api, progress)
     if not progress.is_done:
-        _confirm(options, progress, seen, _outgoing_links(folder.api))
-    with folder.locked():
+        _confirm(options, progress, seen, _outgoing_links(directory.api))
+    with directory.locked():
         try:
-            _rotate(folder, progress, seen, file)
-            folder.export()
-            if progress.has_replicas or (folder.path / EDGE_INVITE).exists():
-                folder.invite_replicas()
-            is_saved = rotate.wait_for_backup(folder.api)
-            outgoing = _outgoing_links(folder.api)  # the attacker may have added one since the plan
+            _rotate(directory, progress, seen, file)
+            directory.export()
+            if progress.has_replicas or (directory.path / EDGE_INVITE).exists():
+                directory.invite_replicas()
+            is_saved = rotate.wait_for_backup(directory.api)
+            outgoing = _outgoing_links(directory.api)  # the attacker may have added one since the plan
         except (KeyboardInterrupt, RostraError):
             complain("Not finished. Repeat the command to continue.")
             raise
         file.unlink()
-    print_line(f"Done. Load the new token: . {shlex.quote(str((folder.path / 'admin.env').absolute()))}")
+    print_line(f"Done. Load the new token: . {shlex.quote(str((directory.path / 'admin.env').absolute()))}")
     _print_what_is_left(progress)
     if outgoing:
         print_line(
@@ -72,7 +72,7 @@ def run(arguments: Sequence[str]) -> int:
         )
     if seen["Engine"]:
         print_line("  - If a member of etcd was not restarted after the old login was revoked: restart it, and repeat this command.")
-    status = folder.api.get(rotate.PATH, "reading the state of the secrets", dict)
+    status = directory.api.get(rotate.PATH, "reading the state of the secrets", dict)
     if advice := rotate.skipped_advice(status.get("SkippedClients", ())):
         print_line(f"  - {advice}")
     servers = status.get("Backups", {}).get("Servers", ())
@@ -188,7 +188,7 @@ def _kind(holder: Holder) -> str:
     return "replica" if holder["Kind"] in NODES and holder.get("Edge") else str(holder["Kind"])
 
 
-def _rotate(folder: SecretsFolder, progress: Progress, seen: Seen, file: Path) -> None:
+def _rotate(directory: SecretsDirectory, progress: Progress, seen: Seen, file: Path) -> None:
     remaining = steps(progress, seen)
     step = next(remaining, None)
     while True:
@@ -196,16 +196,16 @@ def _rotate(folder: SecretsFolder, progress: Progress, seen: Seen, file: Path) -
         if step is None:
             return
         print_line(step.value)
-        _take(step, folder, progress, seen)
-        seen = _patiently(folder.holders)
+        _take(step, directory, progress, seen)
+        seen = _patiently(directory.holders)
         try:
             step = remaining.send(seen)
         except StopIteration:
             step = None
 
 
-def _take(step: Step, folder: SecretsFolder, progress: Progress, seen: Seen) -> None:
-    api = folder.api
+def _take(step: Step, directory: SecretsDirectory, progress: Progress, seen: Seen) -> None:
+    api = directory.api
     match step:
         case Step.REMOVE:
             for holder in unwanted(progress, seen):
@@ -215,12 +215,12 @@ def _take(step: Step, folder: SecretsFolder, progress: Progress, seen: Seen) -> 
                     progress.removed.append(holder["Name"])
         case Step.BACKUP_KEY:
             try:
-                progress.backup_key = rotate_backup_key.change(api, folder.path / "backup.key")
+                progress.backup_key = rotate_backup_key.change(api, directory.path / "backup.key")
             except Conflict as error:
                 complain(f"Warning: the backup key stays. {error}")
                 progress.backup_key = None
         case Step.TOKEN:
-            folder.replace_token()
+            directory.replace_token()
         case Step.AUTHORITY:
             rotate.finish(api, "authority")  # the thief may know the key of a change under way
             rotate.change(api, "authority")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.cli.commands.init import server_addresses
-from rostra.cli.commands.secrets_folder import SecretsFolder
+from rostra.cli.commands.secrets_directory import SecretsDirectory
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.output import print_line
 
@@ -30,8 +30,8 @@ def run(arguments: Sequence[str]) -> None:
         metavar="names",
     )
     options = parser.parse(arguments)
-    servers, folder = server_addresses(options.servers), SecretsFolder(options)
-    folder.require_own(folder.holders()["Fingerprints"])
-    with folder.locked():
-        folder.export(servers)
+    servers, directory = server_addresses(options.servers), SecretsDirectory(options)
+    directory.require_own(directory.holders()["Fingerprints"])
+    with directory.locked():
+        directory.export(servers)
     print_line("Replace the copies of cluster.json on the servers, and of invite on the clients. Running agents need no restart.")

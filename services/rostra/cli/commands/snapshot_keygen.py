@@ -9,7 +9,7 @@ from pathlib import Path
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line, reason_of
 from rostra.common.backup.seal import new_key
-from rostra.common.files.durable import changing_folder
+from rostra.common.files.durable import changing_directory
 from rostra.common.system import sync_file
 from rostra.errors import BadRequest
 
@@ -29,7 +29,7 @@ def run(arguments: Sequence[str]) -> None:
         raise BadRequest("Missing FILE argument")
     path, (text, recipient) = Path(options.arguments[0]), new_key()
     try:
-        with changing_folder(path.parent), open(path, "x", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+        with changing_directory(path.parent), open(path, "x", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
             file.write(text)
             file.flush()
             sync_file(file.fileno())

@@ -72,7 +72,7 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def _send(options: Namespace, query: Query) -> Restored:
-    """Restores the file. If the command has chosen it from a folder, a refusal names it."""
+    """Restores the file. If the command has chosen it from a directory, a refusal names it."""
     name = options.arguments[0]
     try:
         with snapshot_file(name, "Sending", options.key_file) as source:

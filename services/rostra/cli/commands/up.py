@@ -16,7 +16,7 @@ from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_line, print_text
 from rostra.cli.processes import local_cluster, node_control
 from rostra.cli.processes.process_group import ProcessGroup
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.system import socket_directory
 from rostra.common.telemetry.logs import never_waiting
 from rostra.config.flags import asks_for_help
@@ -113,13 +113,13 @@ def _run_roles(arguments: Sequence[str]) -> int:
 
 
 def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
-    """The flags for what neither ``arguments``, nor their files, nor the environment decide. ``stack`` gets the temporary folder."""
+    """The flags for what neither ``arguments``, nor their files, nor the environment decide. ``stack`` gets the temporary directory."""
     values = review(arguments, os.environ).values
     flags = ["-server"]
     if not values["data_dir"]:
         parent = socket_directory(room=len("/rostra-12345678/consensus.sock"))
         flags.append(f"-data-dir={stack.enter_context(tempfile.TemporaryDirectory(prefix='rostra-', dir=parent))}")
-    if any(values[path] for path in ("init", "invite", "invite_file")) or AdmissionFolder(values["data_dir"]).papers.exists():
+    if any(values[path] for path in ("init", "invite", "invite_file")) or AdmissionDirectory(values["data_dir"]).papers.exists():
         return flags
     if not any(values[path] for path in ("bootstrap_expect", "retry_join", "start_join", "etcd.endpoints")):
         flags.append("-bootstrap")
@@ -131,17 +131,17 @@ def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
 class _Starter(ProcessGroup):
     """Runs the processes until a signal comes, one fails by itself, or all have ended."""
 
-    def __init__(self, flags: Sequence[str], folder: str, roles: Sequence[str]) -> None:
+    def __init__(self, flags: Sequence[str], directory: str, roles: Sequence[str]) -> None:
         super().__init__(LABEL_WIDTH)
         self._flags = flags
-        self._folder = folder
+        self._directory = directory
         self._roles = roles
 
     async def run(self) -> int:
         """Returns the exit code: 1 if a process has failed, or did not stop in time."""
         self._take_terminal()
         count = "six" if "local" in self._roles else "five"
-        self._say(f"starting {count} processes on the data directory {self._folder}; rostra status shows their health, Ctrl-C stops all")
+        self._say(f"starting {count} processes on the data directory {self._directory}; rostra status shows their health, Ctrl-C stops all")
         async with asyncio.TaskGroup() as tasks:
             for role in reversed(self._roles):
                 process = await self._spawn(role, [role, *self._flags])

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from rostra.cli.image.mounts import is_on_volume, is_writable, require_writable
-from rostra.common.files.shared_folder import is_consuls, own_folder
+from rostra.common.files.shared_directory import is_consuls, own_directory
 from rostra.errors import RostraError
 
 CONSUL_VOLUME: Final = Path("/consul/data")
@@ -37,13 +37,13 @@ def select(configured: Path | None, volume: Path | None, *, is_explicit: bool) -
 
 def require_usable(directory: Path) -> None:
     """Raises ``RostraError`` with the fix if the directory is not writable."""
-    if not is_writable(own := Path(own_folder(str(directory)))):
+    if not is_writable(own := Path(own_directory(str(directory)))):
         _unless_consuls(directory)
         require_writable(own)
 
 
 def _has_rostra_data(directory: Path) -> bool:
-    own = Path(own_folder(str(directory)))
+    own = Path(own_directory(str(directory)))
     return any(os.path.exists(own / name) for name in ("gossip", "gossip.lock", "consensus", "local"))
 
 

@@ -15,7 +15,7 @@ from rostra.cli.moving.differences import has_ttl
 from rostra.cli.moving.sources import Source
 from rostra.common.agent_api.rules import is_script
 from rostra.common.backup.records import advised_first_index, shown
-from rostra.common.files.shared_folder import is_in_consuls
+from rostra.common.files.shared_directory import is_in_consuls
 from rostra.common.model.catalog import Check
 from rostra.common.model.keys import MAX_VALUE_BYTES, SMALL_VALUE_BYTES, KeyValue
 from rostra.common.model.queries import PreparedQuery
@@ -62,7 +62,7 @@ class Forecast(Struct, rename="pascal"):
                                  "only stops: set skip_leave_on_interrupt = true")  # fmt: skip
         own = Path(values["data_dir"])
         if is_in_consuls(own):
-            self._add_folder(own.parent, values)
+            self._add_directory(own.parent, values)
         else:
             self.not_checked.append("services and checks that were registered over HTTP: data_dir is not a readable Consul data directory")
 
@@ -107,10 +107,10 @@ class Forecast(Struct, rename="pascal"):
                 if values.get(key, 0) < min(size, MAX_VALUE_BYTES):
                     self.settings[key] = min(math.ceil(size / MIB) * MIB, MAX_VALUE_BYTES)
 
-    def _add_folder(self, folder: Path, values: Mapping[str, Any]) -> None:
+    def _add_directory(self, directory: Path, values: Mapping[str, Any]) -> None:
         try:
-            found = Registrations(folder)
-            servers = living_members(folder / "serf" / "remote.snapshot")
+            found = Registrations(directory)
+            servers = living_members(directory / "serf" / "remote.snapshot")
         except OSError as error:
             self.not_checked.append(f"services and checks that were registered over HTTP: {error.filename}: {error.strerror}")
             return

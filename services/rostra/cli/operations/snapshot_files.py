@@ -1,4 +1,4 @@
-"""The file, pipe, folder or bucket from which a command reads a backup."""
+"""The file, pipe, directory or bucket from which a command reads a backup."""
 
 from __future__ import annotations
 

@@ -78,10 +78,10 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
     if not all(has_address(node.address) for node in nodes):
         nodes = on_one_address(nodes, ports)
     with ExitStack() as stack:
-        folder = Path(
+        directory = Path(
             asked.values["data_dir"] or stack.enter_context(tempfile.TemporaryDirectory(prefix="rostra-", dir=socket_directory()))
         )
-        flags = {node: ["-ui", *arguments, *_flags_of(node, nodes, folder, ports)] for node in nodes}
+        flags = {node: ["-ui", *arguments, *_flags_of(node, nodes, directory, ports)] for node in nodes}
         found = review(flags[nodes[0]], os.environ)
         if found.loaded is None:
             for problem in found.problems:
@@ -96,14 +96,14 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
         try:
             for node in nodes:
                 _check_ports(node, ports)
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            logs = {node: stack.enter_context((folder / f"{node.name}.log").open("a+b")).fileno() for node in nodes}
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            logs = {node: stack.enter_context((directory / f"{node.name}.log").open("a+b")).fileno() for node in nodes}
         except BadRequest as error:
             raise BadRequest(f"rostra up: {error}") from None
         except OSError as error:
-            raise BadRequest(f"rostra up: -data-dir: cannot write to {folder}: {reason_of(error)}") from None
+            raise BadRequest(f"rostra up: -data-dir: cannot write to {directory}: {reason_of(error)}") from None
         with never_waiting():
-            return asyncio.run(_Cluster(flags, logs, ports, folder).run(listener))
+            return asyncio.run(_Cluster(flags, logs, ports, directory).run(listener))
 
 
 def on_one_address(nodes: Sequence[Node], ports: Mapping[str, int]) -> list[Node]:
@@ -123,9 +123,9 @@ def on_one_address(nodes: Sequence[Node], ports: Mapping[str, int]) -> list[Node
     return moved
 
 
-def _flags_of(node: Node, nodes: Sequence[Node], folder: Path, ports: Mapping[str, int]) -> list[str]:
+def _flags_of(node: Node, nodes: Sequence[Node], directory: Path, ports: Mapping[str, int]) -> list[str]:
     servers = [each for each in nodes if each.is_server]
-    flags = [f"-node={node.name}", f"-bind={node.address}", f"-client={node.address}", f"-data-dir={folder / node.name}"]
+    flags = [f"-node={node.name}", f"-bind={node.address}", f"-client={node.address}", f"-data-dir={directory / node.name}"]
     if node.is_server:
         flags += ["-server", f"-bootstrap-expect={len(servers)}"]
     if node.port_offset:
@@ -151,14 +151,14 @@ def _check_ports(node: Node, ports: Mapping[str, int]) -> None:
 class _Cluster(ProcessGroup):
     """Runs the nodes until a signal comes, or until one fails before the cluster is ready. A node that ends later stays down."""
 
-    def __init__(self, flags: Mapping[Node, Sequence[str]], logs: Mapping[Node, int], ports: Mapping[str, int], folder: Path) -> None:
+    def __init__(self, flags: Mapping[Node, Sequence[str]], logs: Mapping[Node, int], ports: Mapping[str, int], directory: Path) -> None:
         """``logs`` has the descriptor of each node's log file."""
         self._nodes = {node.name: node for node in flags}
         super().__init__(max(map(len, self._nodes)))
         self._flags = flags
         self._logs = logs
         self._ports = ports
-        self._folder = folder
+        self._directory = directory
         self._is_ready = False
         self._endings: dict[str, asyncio.Task[str]] = {}
         """For each node, the task that waits for its latest process. The result says how that has ended."""
@@ -168,7 +168,7 @@ class _Cluster(ProcessGroup):
     async def run(self, listener: socket.socket) -> int:
         """Returns the exit code: 1 if a node failed at the start, or did not stop in time."""
         self._take_terminal()
-        self._say(f"starting {len(self._nodes)} node{'s' * (len(self._nodes) > 1)}; data and logs are in {self._folder}")
+        self._say(f"starting {len(self._nodes)} node{'s' * (len(self._nodes) > 1)}; data and logs are in {self._directory}")
         for node in self._nodes.values():
             await self._start(node)
         control = await node_control.serve(listener, self._obey)
@@ -216,7 +216,7 @@ class _Cluster(ProcessGroup):
                     self._say(f"{node.name} has joined; the leader is {next(names, leader)}")
             if waiting and loop.time() > remind_at:
                 remind_at += START_LIMIT_S
-                self._say(f"still waiting for {', '.join(node.name for node in waiting)}; see the logs in {self._folder}")
+                self._say(f"still waiting for {', '.join(node.name for node in waiting)}; see the logs in {self._directory}")
         self._is_ready = True
         example = list(self._nodes)[min(1, len(self._nodes) - 1)]
         self._say(f"the cluster is ready; the console is at http://127.0.0.1:{self._ports['http']}/ui/")
@@ -264,7 +264,7 @@ class _Cluster(ProcessGroup):
         while await self._leader_of(node) is None:
             if ending.done() or loop.time() > deadline:
                 problem = ending.result() if ending.done() else f"{node.name} runs, but does not answer yet"
-                raise Unavailable(f"{problem}; see {self._folder / node.name}.log")
+                raise Unavailable(f"{problem}; see {self._directory / node.name}.log")
             await asyncio.sleep(POLL_S)
         return f"{node.name} has started"
 

@@ -57,9 +57,9 @@ def is_kept_by_gunicorn(listening: Listening) -> bool:
     Linux tells this about a master that runs as the same user; otherwise the answer is no."""
     if not is_gunicorn():
         return False
-    folder = f"/proc/{os.getppid()}/fd"
+    directory = f"/proc/{os.getppid()}/fd"
     try:
         ours = {f"socket:[{os.fstat(each.fileno()).st_ino}]" for each in listening()}
-        return any(os.readlink(f"{folder}/{name}") in ours for name in os.listdir(folder))
+        return any(os.readlink(f"{directory}/{name}") in ours for name in os.listdir(directory))
     except (OSError, NotImplementedError):
         return False

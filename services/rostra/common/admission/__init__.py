@@ -2,6 +2,6 @@
 
 ``invitation``    the text of an invitation
 ``cluster_file``  the secrets that ``rostra init`` writes for the servers
-``folder``        the files of an admitted node
+``directory``        the files of an admitted node
 ``node_key``      the key of a server on several hosts
 """

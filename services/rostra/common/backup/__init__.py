@@ -10,7 +10,7 @@ reads them.
 ``reader``         the records of a file of either format
 ``schedule``       the gossip tag of scheduled backups, the syntax of their destination, and their names
 ``seal``           encrypts a file in the format of age, whose keys are written in ``bech32``
-``places``         lists and reads a folder, or a bucket of S3
+``places``         lists and reads a directory, or a bucket of S3
 ``other_files``    distinguishes the files of other programs from corrupt backups
 ``newest``         decides which file a place stands for
 ``sources``        finds the backup that a person names, and opens its seal

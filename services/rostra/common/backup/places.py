@@ -1,4 +1,4 @@
-"""The places of backups: a folder, or a prefix in a bucket of S3. Every method blocks. A bucket also raises the errors of botocore."""
+"""The places of backups: a directory, or a prefix in a bucket of S3. Every method blocks. A bucket also raises the errors of botocore."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Stored(NamedTuple):
     time_s: int
 
 
-class Folder:
+class Directory:
     def __init__(self, path: Path) -> None:
         self._path = path
 
@@ -67,7 +67,7 @@ class Folder:
 
 
 class Bucket:
-    """As ``Folder``. botocore takes keys and endpoint from the environment, the files in ``~/.aws``, the task or the instance."""
+    """As ``Directory``. botocore takes keys and endpoint from the environment, the files in ``~/.aws``, the task or the instance."""
 
     def __init__(self, bucket: str, prefix: str) -> None:
         self._bucket = bucket

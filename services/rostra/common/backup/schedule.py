@@ -61,7 +61,7 @@ def short_key(seal_to: str) -> str:
 
 
 def bucket_and_prefix(destination: str) -> tuple[str, str] | None:
-    """The parts of ``s3://BUCKET/PREFIX``; None for a folder. Raises ``ValueError`` for any other URL."""
+    """The parts of ``s3://BUCKET/PREFIX``; None for a directory. Raises ``ValueError`` for any other URL."""
     if found := _S3.fullmatch(destination):
         prefix = (found[2] or "").strip("/")
         return found[1], prefix and f"{prefix}/"

@@ -22,7 +22,7 @@ from rostra.common.backup import archive
 from rostra.common.backup.archive import BadSnapshot, description_in
 from rostra.common.backup.newest import Candidate, choose, saved_s
 from rostra.common.backup.other_files import is_log_or_marker, is_other_archive, may_be_backup
-from rostra.common.backup.places import CONNECTIONS, Bucket, Folder, Stored
+from rostra.common.backup.places import CONNECTIONS, Bucket, Directory, Stored
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
 from rostra.common.text.text_files import as_utf8
 from rostra.errors import BadRequest, RostraError
@@ -65,7 +65,7 @@ def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator
 
 @contextmanager
 def open_stored(source: str, keys: Keys, *, needs_secrets: bool = False) -> Iterator[StoredBackup]:
-    """``source`` is a path or ``s3://BUCKET/KEY``. A folder or a prefix stands for its newest backup (``newest.choose``)."""
+    """``source`` is a path or ``s3://BUCKET/KEY``. A directory or a prefix stands for its newest backup (``newest.choose``)."""
     with _explained(f"Error opening snapshot file: open {source}"):
         name, notes, file, size = _open(source, keys, needs_secrets=needs_secrets)
     with closing(file):
@@ -141,9 +141,9 @@ class Keys:
 
 
 def list_backups(source: str, key_file: str = "") -> list[Candidate]:
-    """The backups in a folder or below ``s3://BUCKET/PREFIX``, the oldest first. Only files whose names say nothing are opened."""
+    """The backups in a directory or below ``s3://BUCKET/PREFIX``, the oldest first. Only files whose names say nothing are opened."""
     with _explained(f"Error listing {source}"):
-        place = _bucket(source) or Folder(Path(source))
+        place = _bucket(source) or Directory(Path(source))
         files = _visible(place)
         found = [named for each in files if (named := _by_name(place, each))]
         found += _described(place, [each for each in files if not _by_name(place, each)], Keys(key_file))
@@ -153,7 +153,7 @@ def list_backups(source: str, key_file: str = "") -> list[Candidate]:
 
 def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequence[str], IO[bytes], int | None]:
     """The name, the notes about other files, the open file and its size."""
-    place: Bucket | Folder
+    place: Bucket | Directory
     if (bucket := _bucket(source)) is not None:
         prefix, _, name = source.rpartition("/")
         above = _bucket(prefix) if name and prefix != "s3:/" else None
@@ -169,7 +169,7 @@ def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequenc
         if not files and above is not None:
             return source, (), *above.read(name)
     elif os.path.isdir(source):
-        place = Folder(Path(source))
+        place = Directory(Path(source))
         files = _visible(place)
     else:
         file = open(source, "rb")  # noqa: SIM115 (the caller closes it)
@@ -195,9 +195,9 @@ def _bucket(source: str) -> Bucket | None:
     return Bucket(*parts)
 
 
-def _visible(place: Folder | Bucket) -> list[Stored]:
+def _visible(place: Directory | Bucket) -> list[Stored]:
     """A file that is still being written has a hidden name."""
-    files = [*place.files(), *(place.broken_links() if isinstance(place, Folder) else ())]
+    files = [*place.files(), *(place.broken_links() if isinstance(place, Directory) else ())]
     return [each for each in files if each.name and not each.name.startswith(".")]
 
 
@@ -206,7 +206,7 @@ def _scheduled(name: str) -> tuple[str, str, int] | None:
     return (found[1], *named) if (named := prefix_and_time(name)) and (found := _CLUSTER.match(named[0])) else None
 
 
-def _by_name(place: Folder | Bucket, file: Stored) -> Candidate | None:
+def _by_name(place: Directory | Bucket, file: Stored) -> Candidate | None:
     """What the name of a scheduled backup says; None for any other file."""
     if (named := _scheduled(file.name)) is None:
         return None
@@ -227,17 +227,17 @@ def _worth_opening(files: Sequence[Stored]) -> list[Stored]:
     return others + [each for servers in last.values() for _, each in sorted(servers.values())[-MAX_SERVERS:]]
 
 
-def _before_unreadable(place: Folder | Bucket, files: Sequence[Stored], opened: Sequence[Candidate], keys: Keys) -> list[Candidate]:
+def _before_unreadable(place: Directory | Bucket, files: Sequence[Stored], opened: Sequence[Candidate], keys: Keys) -> list[Candidate]:
     """Returns the readable ones among the skipped files of each cluster that has an unreadable scheduled backup."""
     clusters, sources = {each.named_cluster for each in opened if each.meta is None}, {each.source for each in opened}
     skipped = [each for each in files if (named := _by_name(place, each)) and named.cluster in clusters and named.source not in sources]
     return [each for each in _described(place, skipped, keys) if each.meta is not None]
 
 
-def _described(place: Folder | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:
+def _described(place: Directory | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:
     """Reads the start of each file. Leaves out only those whose start shows that they are no backups."""
     describe = partial(_describe, place, keys)
-    if isinstance(place, Folder):
+    if isinstance(place, Directory):
         return list(filter(None, map(describe, files)))
     from concurrent.futures import ThreadPoolExecutor  # only a bucket pays for it
 
@@ -245,7 +245,7 @@ def _described(place: Folder | Bucket, files: Sequence[Stored], keys: Keys) -> l
         return list(filter(None, pool.map(describe, files)))
 
 
-def _describe(place: Folder | Bucket, keys: Keys, file: Stored) -> Candidate | None:
+def _describe(place: Directory | Bucket, keys: Keys, file: Stored) -> Candidate | None:
     found = _by_name(place, file) or Candidate(place.where(file.name), file.size, file.time_s, is_sealed=False)
     with closing(place.start_of(file)) as start:
         try:
@@ -267,7 +267,7 @@ def _describe(place: Folder | Bucket, keys: Keys, file: Stored) -> Candidate | N
     return found._replace(meta=meta, time_s=found.time_s if found.named_cluster else int(saved_s(meta)) or found.time_s)
 
 
-def _is_other(place: Folder | Bucket, keys: Keys, file: Stored, head: bytes) -> bool:
+def _is_other(place: Directory | Bucket, keys: Keys, file: Stored, head: bytes) -> bool:
     """Whether a file without a valid description belongs to another program. ``head`` is its start."""
     if file.name.endswith((ENDING, SEALED_ENDING)):
         return False

@@ -1,7 +1,7 @@
 """Writes and locks files.
 
-``durable``        writes files that survive a power failure; ``locks`` locks their folder
+``durable``        writes files that survive a power failure; ``locks`` locks their directory
 ``disk_threads``   threads for work on files; ``late_writes`` keeps the last write of each file for them
-``memory_files``   files for secrets, which are in no folder
-``shared_folder``  where rostra's files are in a data folder of Consul
+``memory_files``   files for secrets, which are in no directory
+``shared_directory``  where rostra's files are in a data directory of Consul
 """

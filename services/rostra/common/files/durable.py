@@ -1,4 +1,4 @@
-"""Writes files that survive a power failure. The content of a file and its name in the folder must each be synced (fsync(2))."""
+"""Writes files that survive a power failure. The content of a file and its name in the directory must each be synced (fsync(2))."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from pathlib import Path
 from rostra.common.system import sync_file
 
 
-def make_folder(path: Path) -> None:
-    """Creates the folder and its missing parents, for this user only. Their names are on disk when this function returns."""
+def make_directory(path: Path) -> None:
+    """Creates the directory and its missing parents, for this user only. Their names are on disk when this function returns."""
     missing = [each for each in (path, *path.parents) if not each.exists()]
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     for each in reversed(missing):
-        with contextlib.suppress(PermissionError):  # a user may be allowed to create a folder in a folder that the user cannot read
-            sync_folder(each.parent)
+        with contextlib.suppress(PermissionError):  # a user may be allowed to create a directory in a directory that the user cannot read
+            sync_directory(each.parent)
 
 
 @contextlib.contextmanager
-def changing_folder(path: Path) -> Iterator[None]:
-    """Makes the names that the block creates, renames or removes in the folder durable, if the file system supports that. The folder is
-    opened first, so that a process without a free descriptor changes nothing."""
+def changing_directory(path: Path) -> Iterator[None]:
+    """Makes the names that the block creates, renames or removes in the directory durable, if the file system supports that. The directory
+    is opened first, so that a process without a free descriptor changes nothing."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         yield
@@ -36,9 +36,9 @@ def changing_folder(path: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
-def sync_folder(path: Path) -> None:
-    """Makes the earlier changes of names in the folder durable."""
-    with changing_folder(path):
+def sync_directory(path: Path) -> None:
+    """Makes the earlier changes of names in the directory durable."""
+    with changing_directory(path):
         pass
 
 
@@ -49,5 +49,5 @@ def replace_file(path: Path, content: bytes) -> None:
         file.write(content)
         file.flush()
         sync_file(file.fileno())
-    with changing_folder(path.parent):
+    with changing_directory(path.parent):
         os.replace(scratch, path)

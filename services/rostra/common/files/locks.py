@@ -1,4 +1,4 @@
-"""Locks a folder for one process. The system releases the lock when the process ends, even if it is killed (flock(2))."""
+"""Locks a directory for one process. The system releases the lock when the process ends, even if it is killed (flock(2))."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - the file has no name there, and on
 
 @contextlib.contextmanager
 def memory_file(content: bytes) -> Iterator[str]:
-    """Yields a path at which this process can read ``content``. The file is in no folder, so nothing is left after a crash. Read it
+    """Yields a path at which this process can read ``content``. The file is in no directory, so nothing is left after a crash. Read it
     only once: on macOS, all readers share one file offset."""
     with _unnamed_file() as file:
         file.write(content)
@@ -34,7 +34,7 @@ def open_in_memory() -> IO[bytes]:
 
 
 def _unnamed_file() -> IO[bytes]:
-    """The folder for temporary files is the last choice, because it may be on a disk."""
+    """The directory for temporary files is the last choice, because it may be on a disk."""
     with contextlib.suppress(OSError):
         return open_in_memory()
     import tempfile

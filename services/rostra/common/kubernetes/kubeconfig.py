@@ -117,10 +117,10 @@ def _cluster_info(cluster: Mapping[str, Any], authorities: str) -> Mapping[str, 
     return {key: value for key, value in info.items() if value}
 
 
-def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], folder: Path) -> Mapping[str, str]:
+def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], directory: Path) -> Mapping[str, str]:
     """Runs a credential plugin, as the files of EKS, GKE and AKS have one
     (https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins)."""
-    program = str(folder.absolute() / plugin["command"]) if "/" in plugin["command"] else plugin["command"]
+    program = str(directory.absolute() / plugin["command"]) if "/" in plugin["command"] else plugin["command"]
     spec = {"interactive": False, **({"cluster": cluster} if plugin.get("provideClusterInfo") else {})}
     variables = {each["name"]: each["value"] for each in plugin.get("env") or ()}
     variables["KUBERNETES_EXEC_INFO"] = json.dumps({"apiVersion": plugin.get("apiVersion"), "kind": "ExecCredential", "spec": spec})

@@ -44,7 +44,7 @@ class ProcessState(enum.Enum):
 
 
 class Disk(Struct, frozen=True):
-    """The file system of a data folder. A total of 0 is not known."""
+    """The file system of a data directory. A total of 0 is not known."""
 
     path: str
     total_bytes: int

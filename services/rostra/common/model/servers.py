@@ -102,7 +102,7 @@ def is_server(tags: Mapping[str, str], datacenter: str) -> bool:
 
 def choose_server(claims: Sequence[Member], known_address: str, known_name: str = "") -> Member | None:
     """Chooses between several servers with the same node ID: the living one at the known address, else the only living one. Returns None if
-    several are alive, all at other addresses: some run on a copy of a data folder, and it is unknown which. If none is alive, the known
+    several are alive, all at other addresses: some run on a copy of a data directory, and it is unknown which. If none is alive, the known
     address counts, then the known name, because a renamed server has a record for each name. After that, one that has not left counts."""
     alive = [member for member in claims if member.status is MemberStatus.ALIVE]
     if len(alive) > 1:

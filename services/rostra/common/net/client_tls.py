@@ -31,8 +31,8 @@ class OwnTls(Protocol):
 def client_context(
     *, is_verified: bool = True, ca_file: str = "", ca_path: str = "", authorities: str = "", protocols: Sequence[str] = ()
 ) -> ssl.SSLContext:
-    """Trusts the authorities in the file, in all files of the folder, and in the PEM text. If none is given, trusts those of the system. If
-    ``is_verified`` is False, accepts any certificate. Raises ``OSError`` for an unreadable file."""
+    """Trusts the authorities in the file, in all files of the directory, and in the PEM text. If none is given, trusts those of the system.
+    If ``is_verified`` is False, accepts any certificate. Raises ``OSError`` for an unreadable file."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags = VERIFY_FLAGS
@@ -42,7 +42,7 @@ def client_context(
         # Python takes only ASCII as PEM text, but the comments between certificates can have any letters.
         pem = authorities.encode("ascii", "ignore").decode() + "\n" if authorities else None
         context.load_verify_locations(ca_file or None, ca_path or None, pem)
-        _trust_folder(context, ca_path)
+        _trust_directory(context, ca_path)
     elif is_verified:
         context.load_default_certs()
     if not is_verified:
@@ -62,10 +62,10 @@ def accept_old_services(context: ssl.SSLContext) -> None:
             context.minimum_version = ssl.TLSVersion.TLSv1
 
 
-def _trust_folder(context: ssl.SSLContext, path: str) -> None:
-    """Trusts the certificates in all files of the folder. OpenSSL itself only finds files named by a hash of their subject. Files without a
-    certificate are skipped."""
-    for folder, _, names in os.walk(path):  # without a path: nothing
+def _trust_directory(context: ssl.SSLContext, path: str) -> None:
+    """Trusts the certificates in all files of the directory. OpenSSL itself only finds files named by a hash of their subject. Files
+    without a certificate are skipped."""
+    for directory, _, names in os.walk(path):  # without a path: nothing
         for name in names:
             with suppress(OSError):
-                context.load_verify_locations(os.path.join(folder, name))
+                context.load_verify_locations(os.path.join(directory, name))

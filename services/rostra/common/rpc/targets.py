@@ -21,16 +21,16 @@ ANY_IPV4: Final = "0.0.0.0"  # noqa: S104 - looked for, not listened on
 def to_grpc(address: str) -> str:
     """Returns ``HOST:PORT`` unchanged. For gRPC, the path of ``unix:PATH`` is part of a URI (its doc/naming.md; RFC 3986), so special
     characters are escaped. Escaping does not work for a comma, which separates paths. In that case a file descriptor of this process
-    replaces the folder."""
+    replaces the directory."""
     if not address.startswith(UNIX):
         return address
-    folder, name = os.path.split(address.removeprefix(UNIX))
-    if "," in folder:
+    directory, name = os.path.split(address.removeprefix(UNIX))
+    if "," in directory:
         if IS_MACOS:
-            raise RostraError(f"{folder}: a comma in the path of a unix socket requires Linux; use another directory")
+            raise RostraError(f"{directory}: a comma in the path of a unix socket requires Linux; use another directory")
         with contextlib.suppress(FileNotFoundError):
-            folder = f"/proc/self/fd/{_descriptor(folder)}"
-    return UNIX + os.path.join(folder, name).translate(_ESCAPES)
+            directory = f"/proc/self/fd/{_descriptor(directory)}"
+    return UNIX + os.path.join(directory, name).translate(_ESCAPES)
 
 
 def to_target(address: str) -> str:
@@ -49,9 +49,9 @@ def host_name(address: str) -> str:
 
 
 @cache
-def _descriptor(folder: str) -> int:
-    """A descriptor of the folder. It stays open while the process runs, since gRPC may reconnect at any time."""
-    return os.open(folder, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+def _descriptor(directory: str) -> int:
+    """A descriptor of the directory. It stays open while the process runs, since gRPC may reconnect at any time."""
+    return os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
 
 
 @contextlib.contextmanager

@@ -9,7 +9,7 @@
 ``text_format``       writes metrics in Prometheus' text format
 ``statsd``            sends these to statsd and DogStatsD
 ``runtime``           metrics of the process itself
-``disk``              metrics of the data folder's file system
+``disk``              metrics of the data directory's file system
 ``report``            writes all metrics to the log on SIGUSR1
 ``garbage``           schedules garbage collections
 ``refusals``          logs what access control would refuse, while it only reports

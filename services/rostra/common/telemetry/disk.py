@@ -1,4 +1,4 @@
-"""Metrics of the file system that has the data folder. A request shows the last measurement, so it never waits for the disk."""
+"""Metrics of the file system that has the data directory. A request shows the last measurement, so it never waits for the disk."""
 
 from __future__ import annotations
 
@@ -18,31 +18,31 @@ VALID_S: Final = 60.0
 """An older measurement counts as unknown."""
 
 _measured: dict[str, tuple[float, os.statvfs_result | None]] = {}
-"""The time and the result, by folder."""
+"""The time and the result, by directory."""
 
 
-def show_disk(folder: str) -> None:
-    _measure(folder)
-    FREE.labels(folder).set_function(partial(_bytes, folder, "f_bavail"))
-    SIZE.labels(folder).set_function(partial(_bytes, folder, "f_blocks"))
+def show_disk(directory: str) -> None:
+    _measure(directory)
+    FREE.labels(directory).set_function(partial(_bytes, directory, "f_bavail"))
+    SIZE.labels(directory).set_function(partial(_bytes, directory, "f_blocks"))
 
 
 def measure_disks() -> None:
-    """Measures all folders that are shown. Call it in a thread."""
-    for folder in list(_measured):
-        _measure(folder)
+    """Measures all directories that are shown. Call it in a thread."""
+    for directory in list(_measured):
+        _measure(directory)
 
 
-def _measure(folder: str) -> None:
+def _measure(directory: str) -> None:
     try:
-        found = os.statvfs(folder)
+        found = os.statvfs(directory)
     except OSError:
         found = None
-    _measured[folder] = time.monotonic(), found
+    _measured[directory] = time.monotonic(), found
 
 
-def _bytes(folder: str, which: str) -> float:
-    measured_at, found = _measured[folder]
+def _bytes(directory: str, which: str) -> float:
+    measured_at, found = _measured[directory]
     if found is None or time.monotonic() - measured_at > VALID_S:
         return math.nan
     return float(getattr(found, which) * found.f_frsize)

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from rostra.common.admission.folder import AdmissionFolder, Papers
-from rostra.common.files.shared_folder import own_folder
+from rostra.common.admission.directory import AdmissionDirectory, Papers
+from rostra.common.files.shared_directory import own_directory
 from rostra.common.net.listening import UNIX
 from rostra.config.admission import Admitted, is_pipe
 from rostra.config.key import Value
@@ -26,7 +26,7 @@ def on_tcp(addresses: Sequence[str]) -> list[str]:
 
 
 def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics, *, spans_hosts: bool) -> Admitted:
-    """Reads the key, and derives the node ID. Must run after ``settle_roles``. A data folder that has the key needs no file."""
+    """Reads the key, and derives the node ID. Must run after ``settle_roles``. A data directory that has the key needs no file."""
     values, papers = merged.values, admitted.papers
     if not (values[PATH] or (papers is not None and papers.shares_key)):
         return admitted
@@ -35,7 +35,7 @@ def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics
     origin = merged.origin(PATH if values[PATH] else "data_dir")
     try:
         _check_layout(merged, admitted)
-        key = _key(values[PATH], AdmissionFolder(own_folder(values["data_dir"])), papers)
+        key = _key(values[PATH], AdmissionDirectory(own_directory(values["data_dir"])), papers)
     except RostraError as error:
         diagnostics.problem(origin, f"{PATH}: {error}")
         return admitted
@@ -49,7 +49,7 @@ def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics
         "join.retry_join": papers.servers if papers is not None else (),  # the hosts of the invitation may run no gossip
     }
     founds = admitted.founds
-    if "consensus" not in values["roles"]:  # gossip must know that it is the only server, also after it has lost its folder
+    if "consensus" not in values["roles"]:  # gossip must know that it is the only server, also after it has lost its directory
         founds = founds or values["bootstrap_expect"]
     return admitted._replace(extra={**admitted.extra, **extra}, founds=founds)
 
@@ -77,15 +77,17 @@ def _check_layout(merged: Merged, admitted: Admitted) -> None:
         raise RostraError("add -retry-join with the hosts on which the other servers run gossip")
 
 
-def _key(file: str, folder: AdmissionFolder, papers: Papers | None) -> bytes:
+def _key(file: str, directory: AdmissionDirectory, papers: Papers | None) -> bytes:
     from rostra.common.admission.node_key import read_node_key, token_of
 
     if papers is not None and not papers.shares_key:
-        raise RostraError(f"the node in {folder.data} has a key of its own: omit the file, or remove the node and use an empty directory")
-    stored = _stored_key(folder)
+        raise RostraError(
+            f"the node in {directory.data} has a key of its own: omit the file, or remove the node and use an empty directory"
+        )
+    stored = _stored_key(directory)
     if papers is not None and not (file and Path(file).is_file()):
         if stored is None:
-            raise RostraError(f"{folder.key} is missing or damaged: start with the key of this server as -node-key-file")
+            raise RostraError(f"{directory.key} is missing or damaged: start with the key of this server as -node-key-file")
         return stored
     if is_pipe(file):
         raise RostraError(f"{file}: the agent reads the key more than once, so save it as a file")
@@ -93,18 +95,18 @@ def _key(file: str, folder: AdmissionFolder, papers: Papers | None) -> bytes:
     is_own = papers is None or (stored == key if stored is not None else papers.token == token_of(key, papers.node))
     if not is_own:
         raise RostraError(
-            f"{folder.data} has another key than {file}: use that key. To change it, remove the node and use empty directories"
+            f"{directory.data} has another key than {file}: use that key. To change it, remove the node and use empty directories"
         )
     return key
 
 
-def _stored_key(folder: AdmissionFolder) -> bytes | None:
+def _stored_key(directory: AdmissionDirectory) -> bytes | None:
     """None if the file is missing or damaged. The start then writes it again."""
     from rostra.common.admission.node_key import read_node_key
 
     try:
-        return read_node_key(folder.key)
+        return read_node_key(directory.key)
     except RostraError:
-        if folder.key.exists() and not os.access(folder.key, os.R_OK):
+        if directory.key.exists() and not os.access(directory.key, os.R_OK):
             raise
         return None

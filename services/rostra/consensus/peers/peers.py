@@ -58,7 +58,7 @@ class AddressBook:
         self.on_change: Callable[[], None] = lambda: None
 
     def learn(self, node_id: str, addresses: Sequence[str]) -> None:
-        """Stores the addresses that gossip shows. There are several if another process runs on a copy of the server's data folder."""
+        """Stores the addresses that gossip shows. There are several if another process runs on a copy of the server's data directory."""
         self._by_gossip[node_id] = addresses
         self.on_change()
 

@@ -68,15 +68,15 @@ class _TooFewServers(Conflict):
 
 
 class Promises:
-    """The promise of this server. It is on disk if the server has a data folder."""
+    """The promise of this server. It is on disk if the server has a data directory."""
 
     def __init__(
-        self, consensus: Consensus, folder: Path | None, expect: int, *, was_admitted: bool = False, remembered: Callable[[], str] = str
+        self, consensus: Consensus, directory: Path | None, expect: int, *, was_admitted: bool = False, remembered: Callable[[], str] = str
     ) -> None:
         self._remembered = remembered
         self._was_admitted = was_admitted
         self._consensus = consensus
-        self._path = folder / "bootstrap-promise" if folder is not None else None
+        self._path = directory / "bootstrap-promise" if directory is not None else None
         self._expect = expect
         self._promised, self.first_index = self._load()
         self._promising = threading.Lock()

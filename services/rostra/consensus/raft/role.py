@@ -54,7 +54,7 @@ DUPLICATE_ID_LIMIT_S: Final = 10.0
 
 
 class ConsensusSettings(Struct, frozen=True):
-    """- ``folder``: holds the log and the snapshots. None keeps them in memory.
+    """- ``directory``: holds the log and the snapshots. None keeps them in memory.
     - ``expect``: the number of servers with which an empty store starts a cluster. 1: at once, with this server alone. 0: the server
       takes part in the bootstrap of another one, or waits until a cluster adds it.
     - ``was_admitted``: the server has been a member of a secure cluster, so it takes part in no bootstrap.
@@ -68,7 +68,7 @@ class ConsensusSettings(Struct, frozen=True):
     """
 
     timing: Timing
-    folder: Path | None = None
+    directory: Path | None = None
     expect: int = 1
     looks_first: bool = False
     was_admitted: bool = False
@@ -101,10 +101,10 @@ class ConsensusRole:
     ) -> None:
         self._identity = identity
         self._settings = settings
-        self._check = StoreCheck(settings.folder) if settings.folder is not None else None
+        self._check = StoreCheck(settings.directory) if settings.directory is not None else None
         if self._check is not None:
             self._check.before_start()
-        store, snapshots = _open(settings.folder, identity.id)
+        store, snapshots = _open(settings.directory, identity.id)
         book = AddressBook(lambda: self.consensus.core.configuration)
         self._peers = Peers(identity, book, lambda: self.consensus.core.id, connector, rng)
         self.consensus = Consensus(
@@ -128,7 +128,7 @@ class ConsensusRole:
         self._peers.by_gossip = self._servers.node_ids
         self.ticket_check = self._peers.ticket_check
         promises = Promises(
-            self.consensus, settings.folder, settings.expect, was_admitted=settings.was_admitted, remembered=settings.remembered
+            self.consensus, settings.directory, settings.expect, was_admitted=settings.was_admitted, remembered=settings.remembered
         )
         self._bootstrapper = Bootstrapper(
             consensus=self.consensus,
@@ -212,7 +212,7 @@ class ConsensusRole:
                 RAFT.observe("raft.leader.lastContact", age_s)
 
     async def _watch_for_duplicate_id(self) -> None:
-        """Raises ``Conflict`` if this server runs on a copy of another server's data folder. Only gossip shows this. The original is the
+        """Raises ``Conflict`` if this server runs on a copy of another server's data directory. Only gossip shows this. The original is the
         server whose address is in the Raft configuration; the other one must end."""
         since = math.inf
         while True:
@@ -267,13 +267,13 @@ class ConsensusRole:
         return {"raft": self.consensus.stats()}
 
 
-def _open(folder: Path | None, node_id: str) -> tuple[Store, SnapshotStore]:
-    if folder is None:
+def _open(directory: Path | None, node_id: str) -> tuple[Store, SnapshotStore]:
+    if directory is None:
         return MemoryStore(), MemorySnapshots()
     try:
-        store, snapshots = DiskStore(folder), FileSnapshots(folder / SNAPSHOTS)
+        store, snapshots = DiskStore(directory), FileSnapshots(directory / SNAPSHOTS)
     except StorageDamaged as error:
-        raise refusal(folder, str(error)) from None
-    for place in (folder.parent / "raft" / FILE, folder / FILE):  # the first is where Consul has it
+        raise refusal(directory, str(error)) from None
+    for place in (directory.parent / "raft" / FILE, directory / FILE):  # the first is where Consul has it
         recover_from_file(place, store, snapshots, node_id)
     return store, snapshots

@@ -1,4 +1,4 @@
-"""Checks a log store before it is used: ``python -m rostra.consensus.storage.check FOLDER``.
+"""Checks a log store before it is used: ``python -m rostra.consensus.storage.check DIRECTORY``.
 
 The check runs in a child process, for the reasons in ``rostra.common.lmdb_check``.
 
@@ -36,7 +36,7 @@ WALKED_FIRST_BYTES: Final = 16 * 1024 * 1024
 """A log file up to this size is read completely before the server starts."""
 OPENED: Final = "opened"
 SNAPSHOTS: Final = "snapshots"
-"""The folder of the snapshots, beside the log."""
+"""The directory of the snapshots, beside the log."""
 PROMISE: Final = "bootstrap-promise"
 HEAD_BYTES: Final = 2 * 64 * 1024
 """The most that LMDB writes when it creates a file: two pages."""
@@ -45,23 +45,23 @@ HEAD_BYTES: Final = 2 * 64 * 1024
 class StoreCheck:
     """One check of one store. Call ``before_start``, then ``verdict`` while the server runs, and ``stop`` at its end."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._child: subprocess.Popen[str] | None = None
         self._is_stopped = False
 
     def before_start(self) -> None:
         """Returns if the store can be opened, or if there is none yet. Otherwise raises ``StorageDamaged`` with the reason."""
-        path = self._folder / LOG_FILE
-        _check_promise(self._folder)
-        if _is_lost_head(self._folder):
+        path = self._directory / LOG_FILE
+        _check_promise(self._directory)
+        if _is_lost_head(self._directory):
             path.unlink()
         if not path.exists() or not path.stat().st_size:
-            if later := _made_after_the_log(self._folder):
+            if later := _made_after_the_log(self._directory):
                 state = "empty" if path.exists() else "missing"
-                raise refusal(self._folder, f"{path} is {state}, but {later[0]} shows that this server had a log")
+                raise refusal(self._directory, f"{path} is {state}, but {later[0]} shows that this server had a log")
             return
-        self._child = start_check("rostra.consensus.storage.check", self._folder)
+        self._child = start_check("rostra.consensus.storage.check", self._directory)
         assert self._child.stdout is not None
         opened = self._child.stdout.readline().strip() == OPENED
         if not opened or path.stat().st_size <= WALKED_FIRST_BYTES:
@@ -82,48 +82,48 @@ class StoreCheck:
             return
         found = finding_of(self._child)
         if found.damage:
-            raise refusal(self._folder, found.damage)
+            raise refusal(self._directory, found.damage)
         if found.interruption and not self._is_stopped:
-            log.warning("the check of the log was ended before its end", extra={"folder": self._folder, "reason": found.interruption})
+            log.warning("the check of the log was ended before its end", extra={"folder": self._directory, "reason": found.interruption})
 
 
-def refusal(folder: Path, reason: str) -> StorageDamaged:
+def refusal(directory: Path, reason: str) -> StorageDamaged:
     """The error with which a server ends: the reason with the name of the file, and the way out."""
-    named = reason if f"{folder}{os.sep}" in reason else f"{folder / LOG_FILE}: {reason}"
+    named = reason if f"{directory}{os.sep}" in reason else f"{directory / LOG_FILE}: {reason}"
     return StorageDamaged(
-        f"{named}. Move the directory {folder} away. If other servers have the Raft log, start this one without -bootstrap: it joins as a "
+        f"{named}. Move the directory {directory} away. If other servers have the Raft log, start this one without -bootstrap: it joins as a "
         "new server. If it was the only one, start it and restore a backup (docs/guides/operate/recovery.md)"
     )
 
 
-def check_here(folder: Path) -> int:
+def check_here(directory: Path) -> int:
     """Reads every page and every value in this process. Returns the number of entries."""
-    path = folder / LOG_FILE
-    if _is_unused(folder):
+    path = directory / LOG_FILE
+    if _is_unused(directory):
         print(OPENED, flush=True)
         return 0
     _check_length(path)
-    store = LmdbStore(folder, read_only=True)
+    store = LmdbStore(directory, read_only=True)
     try:
         found = store.recover()
         if found.snapshot is not None and found.snapshot.index < found.base_index:
             raise StorageDamaged(f"{path}: the log begins after {found.base_index}, behind its snapshot at {found.snapshot.index}")
         print(OPENED, flush=True)
         if found.snapshot is not None:
-            FileSnapshots(folder / SNAPSHOTS).verify(found.snapshot)
+            FileSnapshots(directory / SNAPSHOTS).verify(found.snapshot)
         return store.verify()
     finally:
         store.close()
 
 
-def _made_after_the_log(folder: Path) -> list[Path]:
+def _made_after_the_log(directory: Path) -> list[Path]:
     """What exists of the things that a first start creates only when the log is on disk."""
-    return [path for path in (folder / JOURNAL_FILE, folder / SNAPSHOTS) if path.exists()]
+    return [path for path in (directory / JOURNAL_FILE, directory / SNAPSHOTS) if path.exists()]
 
 
-def _check_promise(folder: Path) -> None:
+def _check_promise(directory: Path) -> None:
     """The promise keeps a server without a log from beginning two clusters."""
-    path = folder / PROMISE
+    path = directory / PROMISE
     try:
         decode_configuration(path.read_bytes())
     except FileNotFoundError:
@@ -131,20 +131,20 @@ def _check_promise(folder: Path) -> None:
     except (msgspec.MsgspecError, ValueError):
         raise StorageDamaged(
             f"{path} is damaged. If this server has been a member of its cluster, delete the file: nothing is lost. If the cluster has "
-            f"never had a leader, move the directory {folder} away on each server, and restart all servers"
+            f"never had a leader, move the directory {directory} away on each server, and restart all servers"
         ) from None
 
 
-def _is_lost_head(folder: Path) -> bool:
+def _is_lost_head(directory: Path) -> bool:
     """Whether a power cut in the first start has left the length of the new file, but not its content."""
-    path = folder / LOG_FILE
-    return not _made_after_the_log(folder) and path.exists() and path.stat().st_size <= HEAD_BYTES and not any(path.read_bytes())
+    path = directory / LOG_FILE
+    return not _made_after_the_log(directory) and path.exists() and path.stat().st_size <= HEAD_BYTES and not any(path.read_bytes())
 
 
-def _is_unused(folder: Path) -> bool:
+def _is_unused(directory: Path) -> bool:
     """Whether a first start ended after it created the file and before it wrote to it."""
-    path = folder / LOG_FILE
-    if _made_after_the_log(folder):
+    path = directory / LOG_FILE
+    if _made_after_the_log(directory):
         return False
     with lmdb.open(str(path), subdir=False, readonly=True, lock=False, max_dbs=4) as environment:
         try:

@@ -1,7 +1,7 @@
 """The durable log store: small writes go to a journal with one sync, and later to LMDB, many in one transaction.
 
 LMDB has the log as it was when the journal's present generation began, and the number of that generation. What came since is in the journal
-and in memory. A start brings it to LMDB. So does a clean stop: then older versions can open the folder too.
+and in memory. A start brings it to LMDB. So does a clean stop: then older versions can open the directory too.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ _DECODE = msgspec.msgpack.Decoder(list[Write]).decode
 
 
 class DiskStore:
-    """One log in one folder, which it creates with mode 0700. A second process is refused."""
+    """One log in one directory, which it creates with mode 0700. A second process is refused."""
 
     blocks = True
 
-    def __init__(self, folder: Path, *, journal_bytes: int = JOURNAL_BYTES) -> None:
-        self._path = folder / JOURNAL_FILE
+    def __init__(self, directory: Path, *, journal_bytes: int = JOURNAL_BYTES) -> None:
+        self._path = directory / JOURNAL_FILE
         self._journal_bytes = journal_bytes
         self._failed = False
         self._pending: list[Write] = []
         self._pending_room = 0
         self._recent: tuple[int, list[Entry]] = 0, []
         """The entries that LMDB does not have yet, from this index on. Another thread reads them."""
-        self._tree = LmdbStore(folder, has_journal=True)
+        self._tree = LmdbStore(directory, has_journal=True)
         try:
             self._replay()
             self._journal = Journal(self._path, journal_bytes)

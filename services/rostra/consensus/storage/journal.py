@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from rostra.common.files.durable import sync_folder
+from rostra.common.files.durable import sync_directory
 from rostra.common.system import sync_data, sync_file
 from rostra.consensus.storage.storage import StorageDamaged
 
@@ -51,7 +51,7 @@ class Journal:
         self._write(_seal(0, 0), self._size)
         sync_file(self._file)
         if is_new:
-            sync_folder(path.parent)
+            sync_directory(path.parent)
 
     def begin(self, generation: int) -> None:
         """Forgets all records."""

@@ -17,7 +17,7 @@ from typing import Final
 
 import lmdb
 
-from rostra.common.files.durable import changing_folder
+from rostra.common.files.durable import changing_directory
 from rostra.common.system import sync_file
 
 SPARE_BYTES: Final = 1024**2
@@ -74,7 +74,7 @@ class LmdbFile:
         path = self._path.with_name(f"{COPY}{uuid.uuid4().hex}")  # lmdb refuses a name under which this process has a file open
         with contextlib.ExitStack() as change:
             try:
-                change.enter_context(changing_folder(path.parent))
+                change.enter_context(changing_directory(path.parent))
                 with open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
                     self.environment.copyfd(file.fileno(), compact=True)
                     sync_file(file.fileno())
@@ -90,9 +90,9 @@ class LmdbFile:
         return copy
 
 
-def remove_copies(folder: Path) -> None:
+def remove_copies(directory: Path) -> None:
     """Removes what a crash has left of a copy."""
-    for path in folder.iterdir():
+    for path in directory.iterdir():
         if re.fullmatch(f"{COPY}[0-9a-f]{{32}}(-lock)?", path.name):
             path.unlink()
 

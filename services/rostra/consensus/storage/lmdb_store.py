@@ -34,7 +34,7 @@ from typing import Any
 import lmdb
 import msgspec
 
-from rostra.common.files.durable import make_folder, sync_folder
+from rostra.common.files.durable import make_directory, sync_directory
 from rostra.common.files.locks import Taken, lock_file
 from rostra.common.lmdb_check import DAMAGE
 from rostra.consensus.core.model import Entry, EntryKind, HardState, Recovered, SnapshotMeta, Write
@@ -66,7 +66,7 @@ _ENCODE = msgspec.msgpack.Encoder().encode
 
 
 class JournalMark(msgspec.Struct, frozen=True, array_like=True):
-    """Says that the folder has a journal of ``size`` bytes, and that its records of this generation are newer than the tables.
+    """Says that the directory has a journal of ``size`` bytes, and that its records of this generation are newer than the tables.
     ``sealed_before`` is for ``read_records``. Versions before 0.4 ignore it."""
 
     generation: int
@@ -78,7 +78,7 @@ _MARK_DECODER = msgspec.msgpack.Decoder(JournalMark)
 
 
 class LmdbStore:
-    """One log in one folder, which it creates with mode 0700. A second process is refused, unless it only reads.
+    """One log in one directory, which it creates with mode 0700. A second process is refused, unless it only reads.
 
     ``has_journal``: the caller reads the journal that ``journal`` names."""
 
@@ -86,24 +86,24 @@ class LmdbStore:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         *,
         map_size: int = MAP_SIZE,
         reserve_bytes: int = RESERVE_BYTES,
         read_only: bool = False,
         has_journal: bool = False,
     ) -> None:
-        self._folder = folder
-        self._path = folder / LOG_FILE
+        self._directory = directory
+        self._path = directory / LOG_FILE
         self._formats = {FORMAT_VERSION, JOURNAL_VERSION} if read_only or has_journal else {FORMAT_VERSION}
         self._reserve_bytes = reserve_bytes
         self._failed = False
-        self._lock = -1 if read_only else _lock_folder(folder)
+        self._lock = -1 if read_only else _lock_directory(directory)
         try:
             self._file = LmdbFile(self._path, map_size, read_only=read_only)
             if not read_only:
                 self._file.environment.reader_check()
-                remove_copies(folder)
+                remove_copies(directory)
         except (lmdb.Error, OSError) as error:
             self._unlock()
             kind = StorageDamaged if isinstance(error, DAMAGE) else StorageFailed
@@ -134,13 +134,13 @@ class LmdbStore:
                 raise StorageDamaged(f"{self._path}: the format version of the log is not a number")
             elif int(version) not in self._formats:
                 raise Unsupported(
-                    f"{self._folder} holds a log of format {int(version)}; this version of rostra reads format {max(self._formats)}"
+                    f"{self._directory} holds a log of format {int(version)}; this version of rostra reads format {max(self._formats)}"
                 )
             else:
                 self._check_names(transaction, int(version))
                 store_id = self._get(transaction, b"store_id").decode()
         if not read_only:
-            sync_folder(self._folder)
+            sync_directory(self._directory)
         return store_id
 
     def _check_names(self, transaction: lmdb.Transaction, version: int) -> None:
@@ -241,7 +241,7 @@ class LmdbStore:
             raise StorageFull("the log has reached its maximum size") from error
         except (lmdb.Error, OSError) as error:
             self._failed = True
-            raise StorageFailed(f"{self._folder}: writing the log failed: {error}") from error
+            raise StorageFailed(f"{self._directory}: writing the log failed: {error}") from error
 
     def require_room(self, needed_bytes: int, *, may_use_reserve: bool = False) -> None:
         """Raises ``StorageFull`` if the disk has less than that and the reserve."""
@@ -251,7 +251,7 @@ class LmdbStore:
 
     def free_bytes(self) -> int:
         """The free disk space that this user may use."""
-        status = os.statvfs(self._folder)
+        status = os.statvfs(self._directory)
         return status.f_bavail * status.f_frsize
 
     def shrink(self) -> None:
@@ -391,9 +391,9 @@ def _checked(key: bytes, value: bytes, what: str) -> bytes:
     return body
 
 
-def _lock_folder(folder: Path) -> int:
-    make_folder(folder)
+def _lock_directory(directory: Path) -> int:
+    make_directory(directory)
     try:
-        return lock_file(folder / "lock")
+        return lock_file(directory / "lock")
     except Taken as owner:
-        raise Conflict(f"{folder} is in use by {owner}") from None
+        raise Conflict(f"{directory} is in use by {owner}") from None

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.files.durable import sync_folder
+from rostra.common.files.durable import sync_directory
 from rostra.common.text.document import plain_json
 from rostra.common.text.text_files import decode
 from rostra.consensus.core.configuration import Configuration, decode_configuration
@@ -54,7 +54,7 @@ def recover_from_file(path: Path, store: DiskStore, snapshots: SnapshotStore, no
     state = msgspec.structs.replace(found.hard_state, term=found.hard_state.term + SKIPPED_TERMS, vote=None)
     store.replace_configurations(data, snapshot, state)
     path.unlink()
-    sync_folder(path.parent)  # otherwise a power cut might restore the file, and the next start would undo later membership changes
+    sync_directory(path.parent)  # otherwise a power cut might restore the file, and the next start would undo later membership changes
     log.warning("recovered the raft configuration by hand", extra={"file": path, "servers": len(configuration.members)})
 
 

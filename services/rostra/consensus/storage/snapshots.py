@@ -1,7 +1,7 @@
 """Snapshots of the state machine, as files. Their data is opaque to consensus. A snapshot is complete or absent.
 
-The order is: write a partial file, sync it, rename it, sync the folder, name it as the latest one in the log store, remove older ones. So
-after a crash at any point, the snapshot that the log store names exists.
+The order is: write a partial file, sync it, rename it, sync the directory, name it as the latest one in the log store, remove older ones.
+So after a crash at any point, the snapshot that the log store names exists.
 
 Format: magic with format version, length and CRC-32 of the header, header (``SnapshotMeta``), data, length and CRC-32 of the data.
 
@@ -24,7 +24,7 @@ from typing import BinaryIO, Protocol
 
 import msgspec
 
-from rostra.common.files.durable import changing_folder, make_folder
+from rostra.common.files.durable import changing_directory, make_directory
 from rostra.common.system import sync_data, sync_file
 from rostra.consensus.core.model import SnapshotMeta
 from rostra.consensus.storage.storage import StorageDamaged
@@ -94,15 +94,15 @@ class SnapshotStore(Protocol):
 
 
 class FileSnapshots:
-    """Snapshots in one folder."""
+    """Snapshots in one directory."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
-        make_folder(folder)
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        make_directory(directory)
 
     def path(self, meta: SnapshotMeta) -> Path:
         """The path of a finished snapshot."""
-        return self._folder / f"{meta.index:020}-{meta.term:010}-{meta.snapshot_id}.snapshot"
+        return self._directory / f"{meta.index:020}-{meta.term:010}-{meta.snapshot_id}.snapshot"
 
     def create(self, meta: SnapshotMeta, *, resume: bool = False) -> SnapshotWriter:
         own = self.path(meta).with_suffix(".partial")
@@ -142,7 +142,7 @@ class FileSnapshots:
 
     def _own_files(self, suffix: str) -> list[Path]:
         """The files with this suffix that are named as in ``path``."""
-        return [path for path in self._folder.glob(f"*{suffix}") if re.match("[0-9]{20}-[0-9]{10,}-", path.name)]
+        return [path for path in self._directory.glob(f"*{suffix}") if re.match("[0-9]{20}-[0-9]{10,}-", path.name)]
 
     def _open(self, meta: SnapshotMeta) -> BinaryIO:
         try:
@@ -198,7 +198,7 @@ class _FileWriter:
         self._file.flush()
         sync_file(self._file.fileno())
         self._file.close()
-        with changing_folder(self._path.parent):
+        with changing_directory(self._path.parent):
             self._partial.replace(self._path)
 
     def pause(self) -> None:

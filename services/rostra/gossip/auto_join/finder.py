@@ -25,7 +25,7 @@ OUTPUT_BYTES: Final = 1 << 20
 ERROR_BYTES: Final = 1 << 16
 SHOWN_CHARACTERS: Final = 500
 PROVIDERS: Final = (sys.executable, "-P", "-m", "rostra.gossip.auto_join")
-"""With -P, Python imports nothing from the working folder."""
+"""With -P, Python imports nothing from the working directory."""
 _ADDRESS: Final = re.compile(r"[\w.:%\[\]-]{1,260}", re.ASCII)
 
 FAILURES: Final = Counter("rostra_gossip_auto_join_failures", "Auto-join lookups that failed or found no address", ["pool", "provider"])

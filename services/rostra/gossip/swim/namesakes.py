@@ -114,7 +114,7 @@ class Namesakes:
 
     def prefer(self, name: str, node_id: str, host: str, now: float) -> None:
         """Gives the name to a living claimant with this node ID. If the member that has the name has that ID too, one of the two runs on a
-        copy of the other's data folder, and the one at ``host`` gets it."""
+        copy of the other's data directory, and the one at ``host`` gets it."""
         holder = self._membership.nodes.get(name)
         if holder is None or name == self._membership.local.name:
             return

@@ -31,6 +31,6 @@ def decode_tags(meta: bytes) -> dict[str, str]:
 
 
 def same_id(meta: bytes, other: bytes) -> bool:
-    """Whether both have the same tag ``id``: the node ID, stored in the data folder. Consul's and rostra's agents send this tag."""
+    """Whether both have the same tag ``id``: the node ID, stored in the data directory. Consul's and rostra's agents send this tag."""
     node_id = decode_tags(meta).get("id", "")
     return node_id != "" and node_id == decode_tags(other).get("id")

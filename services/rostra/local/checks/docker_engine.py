@@ -2,7 +2,7 @@
 (https://docs.docker.com/reference/cli/docker/#environment-variables).
 
 ``DOCKER_HOST`` is ``unix://PATH`` or ``tcp://HOST:PORT``. If ``DOCKER_TLS_VERIFY`` is set, TCP is used with TLS; ``ca.pem``, ``cert.pem``
-and ``key.pem`` come from the folder ``DOCKER_CERT_PATH``, or else ``~/.docker``.
+and ``key.pem`` come from the directory ``DOCKER_CERT_PATH``, or else ``~/.docker``.
 """
 
 from __future__ import annotations
@@ -99,12 +99,12 @@ class Lines(Tail):
         self._kept += rest[: self._limit - len(self._kept)]
 
 
-def _client_tls(folder: Path) -> Tls:
+def _client_tls(directory: Path) -> Tls:
     try:
-        folder = folder.expanduser()
-        context = client_context(ca_file=str(folder / "ca.pem"))
-        context.load_cert_chain(folder / "cert.pem", folder / "key.pem")
-    except (OSError, RuntimeError) as error:  # RuntimeError: the user has no home folder
+        directory = directory.expanduser()
+        context = client_context(ca_file=str(directory / "ca.pem"))
+        context.load_cert_chain(directory / "cert.pem", directory / "key.pem")
+    except (OSError, RuntimeError) as error:  # RuntimeError: the user has no home directory
         why = reason(error).removeprefix("connect: ")
-        raise DialError(f"DOCKER_TLS_VERIFY is set, but ca.pem, cert.pem and key.pem in {folder} cannot be used: {why}") from None
+        raise DialError(f"DOCKER_TLS_VERIFY is set, but ca.pem, cert.pem and key.pem in {directory} cannot be used: {why}") from None
     return Tls(context=context)

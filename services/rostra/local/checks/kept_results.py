@@ -19,10 +19,10 @@ GRACE_S: Final = 60.0
 
 
 class KeptResults:
-    """The files in ``folder``. If it is None, nothing is stored. ``now`` is wall-clock time."""
+    """The files in ``directory``. If it is None, nothing is stored. ``now`` is wall-clock time."""
 
-    def __init__(self, folder: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
-        self._files = TtlStates(folder, boot, schedule)
+    def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
+        self._files = TtlStates(directory, boot, schedule)
         self._restored: set[str] = set()
         """IDs of the checks that have a file."""
         self._observed: set[str] = set()

@@ -48,7 +48,7 @@ def captured(tail: Tail, limit: int) -> str:
 
 
 def _not_started(program: str, error: OSError) -> str:
-    paths = [Path(folder, os.fsdecode(as_written(program)[0])) for folder in os.get_exec_path()]
+    paths = [Path(directory, os.fsdecode(as_written(program)[0])) for directory in os.get_exec_path()]
     if "/" not in program and not any(os.access(path, os.X_OK) and path.is_file() for path in paths):
         return f'exec: "{program}": executable file not found in $PATH'
     return f"fork/exec {program}: {reason(error).removeprefix('connect: ')}"

@@ -18,11 +18,11 @@ log = logging.getLogger("rostra.local")
 
 
 class TagFile:
-    """The file ``tags.json`` in ``folder``. If ``folder`` is None, nothing is stored."""
+    """The file ``tags.json`` in ``directory``. If ``directory`` is None, nothing is stored."""
 
-    def __init__(self, folder: Path | None, schedule: Schedule = at_once) -> None:
+    def __init__(self, directory: Path | None, schedule: Schedule = at_once) -> None:
         self._schedule = schedule
-        self._path = folder / "tags.json" if folder is not None else None
+        self._path = directory / "tags.json" if directory is not None else None
         self._has_failed = False
 
     def load(self) -> Deliveries | None:

@@ -38,9 +38,9 @@ def wait_for(condition: Callable[[], Any]) -> None:
         time.sleep(0.01)
 
 
-def contend(folder: Path, limit: int, *flags: str) -> None:
+def contend(directory: Path, limit: int, *flags: str) -> None:
     """Four commands want the same lock: the most that had it at once."""
-    log = folder / f"log{''.join(flags)}"
+    log = directory / f"log{''.join(flags)}"
     until_full = f"for i in $(seq 300); do [ $(grep -c in {log}) -ge {limit} ] && break; sleep 0.1; done"  # the next may start late
     script = f"echo in >> {log}; {until_full}; sleep 0.2; echo out >> {log}"
     commands = [start("lock", *flags, f"turns{''.join(flags)}", script) for _ in range(4)]
@@ -51,9 +51,9 @@ def contend(folder: Path, limit: int, *flags: str) -> None:
     print("most at once", max(inside), "at the end", inside[-1])
 
 
-def watch(folder: Path, words: list[str], *changes: tuple[str, ...]) -> None:
+def watch(directory: Path, words: list[str], *changes: tuple[str, ...]) -> None:
     """The program runs once at the beginning, and then after each change."""
-    log = folder / words[0]
+    log = directory / words[0]
     log.touch()
     process = start("watch", *words, f"cat >> {log}")
     for number, change in enumerate(changes, 1):

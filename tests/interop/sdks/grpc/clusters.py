@@ -33,10 +33,10 @@ class SecureCluster:
 
     def grant(self, service):
         """Returns the variables of an application: those that the file from ``rostra grant`` sets, and the gRPC address."""
-        file = self.site.folder / f"{service}.env"
+        file = self.site.directory / f"{service}.env"
         https = f"https://{self.server.host}:{self.https_port}"
         self.server.cli("grant", service, "-program", "service", "-for", service, "-addr", https, f"-file={file}")
-        shell = Program(["sh", "-ec", f". {file}; env"]).run(self.site.folder)
+        shell = Program(["sh", "-ec", f". {file}; env"]).run(self.site.directory)
         variables = dict(line.split("=", 1) for line in shell.stdout.splitlines() if line.startswith("CONSUL_"))
         return {**variables, "CONSUL_GRPC_ADDR": self.entry.grpc}
 

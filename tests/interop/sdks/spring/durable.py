@@ -22,7 +22,7 @@ SHORT_HOLD = '-hcl=performance { rpc_hold_timeout = "2s" }'
 class ConsulServer(Deployment):
     def start_one(self, name):
         arguments = [*self.commands[name], "-hcl=disable_update_check = true"]
-        self.running[name] = Running(Program([tool("consul")]), self.folder, arguments)
+        self.running[name] = Running(Program([tool("consul")]), self.directory, arguments)
         return self.running[name]
 
 

@@ -36,7 +36,7 @@ class Cluster(Guarded):
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         block: int,
         pki: Pki | None,
         *,
@@ -47,7 +47,9 @@ class Cluster(Guarded):
         down_policies: Sequence[str] = ("extend-cache",),
     ) -> None:
         settings = settings.replace('"trace"', '"info"').replace(AGENT, ROOT) + MORE_SETTINGS
-        super().__init__(folder, block, form=form, servers=servers, datacenter=datacenter, settings=settings, down_policies=down_policies)
+        super().__init__(
+            directory, block, form=form, servers=servers, datacenter=datacenter, settings=settings, down_policies=down_policies
+        )
         self.pki = pki
         self.certificates = {kind: pki.make(kind, f"-dc={datacenter}") if pki else None for kind in ("server", "client")}
         self._strangers_certificate = pki.make("client", f"-dc={datacenter}") if pki else None
@@ -123,7 +125,7 @@ class Cluster(Guarded):
 
     @contextmanager
     def socket(self, node: Node, role: str) -> Iterator[Connection]:
-        """The socket in the data folder, which is open to the owner of the folder."""
+        """The socket in the data directory, which is open to the owner of the directory."""
         listener = Listener(ROLE_DOOR, node.node, f"unix:{node.data}/{role}.sock", self._words_of[node.node])
         with closing(Connection(listener, Caller("the owner of the data folder"))) as connection:
             yield connection

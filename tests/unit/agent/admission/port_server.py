@@ -28,8 +28,8 @@ class Server:
     admissions = reports = None
     is_new = False
 
-    def __init__(self, folder: Path) -> None:
-        self.settings = settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={folder}"], {}).settings
+    def __init__(self, directory: Path) -> None:
+        self.settings = settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={directory}"], {}).settings
         self.keys, self.authority = NodeKeys(settings), new_authority()
         self.keys.keep_authority(self.authority)
         self.keys.certify_server(NAMES)
@@ -55,6 +55,6 @@ class Server:
         return await ask(self.address, self.trust, NAMES.server, replace(Renew("n", self.keys.public_key().decode(), ""), **fields))
 
     def pose_with(self, pair: KeyPair) -> None:
-        self.keys.folder.certificate.write_bytes(pair.certificate)
-        self.keys.folder.key.write_bytes(pair.key)
+        self.keys.directory.certificate.write_bytes(pair.certificate)
+        self.keys.directory.key.write_bytes(pair.key)
         self.certificates.material = self.certificates.read()

@@ -48,7 +48,7 @@ class Node:
 
     def __init__(self, site: Site, name: str) -> None:
         self.name = name
-        self.data = site.folder / name
+        self.data = site.directory / name
         self.ahead = timedelta()
         self.ask = ask
         self.gossip_keys: tuple[bytes, ...] = ()
@@ -87,8 +87,8 @@ class Node:
 class Site:
     """``server`` leads the cluster, and answers at ``port``."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.port = free_port()
         self.server = self.node(IDENTITY.name)
 
@@ -118,8 +118,8 @@ class Site:
 
 
 @asynccontextmanager
-async def site_in(folder: Path, file: ClusterFile) -> AsyncIterator[Site]:
-    site = Site(folder)
+async def site_in(directory: Path, file: ClusterFile) -> AsyncIterator[Site]:
+    site = Site(directory)
     server = await site.server.begin(file)
     world = site.world = await start(AccessSettings(check_rules=check_rules), admission_settings(server.settings))
     Servers(world, server.name)

@@ -1,4 +1,4 @@
-"""What ``-init-from BACKUP`` leaves in the data folder before the roles start."""
+"""What ``-init-from BACKUP`` leaves in the data directory before the roles start."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rostra.agent.admission.keys import new_authority
 from rostra.agent.tls.authority import fingerprint
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.core.state import CatalogState
-from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.admission.directory import AdmissionDirectory, Papers
 from rostra.common.backup.seal import new_key, seal
 from rostra.common.model.admission import Heritage
 from rostra.config import Loaded, load
@@ -22,9 +22,9 @@ HERITAGE = Heritage(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (byt
 FILE = b"".join(Backup(CatalogState(), "lost", "east", in_consuls_format=True, heritage=HERITAGE).file())
 
 
-def starting(folder: Path, file: bytes, *flags: str, **env: str) -> Loaded:
-    (folder / "last.snap").write_bytes(file)
-    return load(["-server", "-init", "-bind=127.0.0.1", f"-init-from={folder}/last.snap", f"-data-dir={folder}/data", *flags], env)
+def starting(directory: Path, file: bytes, *flags: str, **env: str) -> Loaded:
+    (directory / "last.snap").write_bytes(file)
+    return load(["-server", "-init", "-bind=127.0.0.1", f"-init-from={directory}/last.snap", f"-data-dir={directory}/data", *flags], env)
 
 
 def test_a_sealed_backup_is_copied_as_a_plain_one_that_only_its_owner_reads(tmp_path: Path) -> None:
@@ -56,12 +56,12 @@ def test_a_refused_backup_leaves_nothing(file: bytes, flags: tuple[str, ...], pr
 
 @pytest.mark.parametrize("begun", ["from the backup", "with -init", "with an invitation"])
 def test_only_the_server_that_has_begun_from_a_copy_restores_it(begun: str, tmp_path: Path) -> None:
-    loaded, folder = starting(tmp_path, FILE), AdmissionFolder(tmp_path / "data")
+    loaded, directory = starting(tmp_path, FILE), AdmissionDirectory(tmp_path / "data")
     secrets_in_backup(loaded)
-    (copy,) = folder.path.iterdir()
+    (copy,) = directory.path.iterdir()
     own = b"another" if begun == "with -init" else fingerprint(AUTHORITY.certificate)
     is_first = begun != "with an invitation"
-    folder.write_papers(
+    directory.write_papers(
         Papers(node="n", datacenter="east", domain="consul.", is_server=True, is_first=is_first, fingerprint=own, token="t")
     )
     assert (waiting_backup(loaded.settings), copy.exists()) == (((copy, "lost"), True) if begun == "from the backup" else (None, False))

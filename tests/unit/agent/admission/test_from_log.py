@@ -14,7 +14,7 @@ from rostra.agent.admission.from_log import LogReader, Place
 from rostra.agent.admission.keys import with_new_authority
 from rostra.catalog.core.snapshot import Saver
 from rostra.catalog.driver.replay import replay
-from rostra.common.admission.folder import Papers
+from rostra.common.admission.directory import Papers
 from rostra.common.admission.invitation import Invite
 from rostra.common.model.access import AdmitNode, BeginAccess, Membership, NodeIdentity, SetAccess, SetSecrets, Token
 from rostra.common.model.admission import MAX_FORMER, Heritage, node_accessor

@@ -126,10 +126,13 @@ def test_a_server_mends_its_files_after_a_crash_between_them(tmp_path: Path) -> 
     keys = NodeKeys(load(["-server", "-init", "-node=one", "-bind=127.0.0.1", f"-data-dir={tmp_path}"], {}).settings)
     keys.keep_heritage(old := after_changes(0), NAMES)
     assert not keys.certify_server(NAMES, is_due=False)
-    keys.folder.secrets.write_bytes(msgspec.json.encode(new := with_new_authority(old)))
+    keys.directory.secrets.write_bytes(msgspec.json.encode(new := with_new_authority(old)))
     assert keys.certify_server(NAMES, is_due=False)
-    assert (keys.folder.authority.read_text(), keys.folder.authority_key.read_text()) == (new.authority + old.authority, new.authority_key)
-    assert keys.folder.certificate.read_text().endswith(new.bridges[0])
+    assert (keys.directory.authority.read_text(), keys.directory.authority_key.read_text()) == (
+        new.authority + old.authority,
+        new.authority_key,
+    )
+    assert keys.directory.certificate.read_text().endswith(new.bridges[0])
 
 
 def test_a_server_gets_further_names_at_its_next_start(tmp_path: Path) -> None:
@@ -139,7 +142,7 @@ def test_a_server_gets_further_names_at_its_next_start(tmp_path: Path) -> None:
 
     (before := keys("")).keep_heritage(after_changes(0), NAMES)
     assert keys("rostra,rostra.example").certify_server(NAMES, is_due=False)
-    extensions = x509.load_pem_x509_certificate(before.folder.certificate.read_bytes()).extensions
+    extensions = x509.load_pem_x509_certificate(before.directory.certificate.read_bytes()).extensions
     names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)
     assert names == [NAMES.server, "localhost", "one.node.consul", "rostra", "rostra.example"]
     with pytest.raises(RostraError, match=r"certificate_names: .* is not a DNS name"):

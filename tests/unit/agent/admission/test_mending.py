@@ -1,4 +1,4 @@
-"""A start with one damaged file of admission. tests/process/admission/test_data_folder.py has the real agents."""
+"""A start with one damaged file of admission. tests/process/admission/test_data_directory.py has the real agents."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ async def site(tmp_path):
         yield site
 
 
-def each_damage(folder, names):
+def each_damage(directory, names):
     for name in names:
         for how in DAMAGES.values():
-            (folder / name).write_bytes(how((folder / name).read_bytes()))
-            yield folder / name
+            (directory / name).write_bytes(how((directory / name).read_bytes()))
+            yield directory / name
 
 
 def files_of(caplog, message):
@@ -77,11 +77,11 @@ async def test_a_lone_server_makes_each_file_from_the_others(tmp_path, caplog):
 
 async def test_a_changed_library_does_not_make_a_key_corrupt(tmp_path, monkeypatch):
     server = await Site(tmp_path).server.begin(FILE)
-    before = server.keys.folder.key.read_bytes()
+    before = server.keys.directory.key.read_bytes()
     monkeypatch.setattr(private_keys, "load_pem_private_key", lambda: None)
     with pytest.raises(TypeError, match="positional argument"):
         await server.start()
-    assert server.keys.folder.key.read_bytes() == before
+    assert server.keys.directory.key.read_bytes() == before
 
 
 @pytest.mark.parametrize("form", [PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL])
@@ -93,7 +93,7 @@ def test_an_encrypted_key_counts_as_corrupt(tmp_path, form):
 
 async def test_what_only_the_damaged_secrets_had_returns_with_the_first_report(site):
     await site.rotate(SecretKind.AUTHORITY)
-    site.server.keys.folder.secrets.write_bytes(b"")
+    site.server.keys.directory.secrets.write_bytes(b"")
     await site.server.start()
     await site.server.reporter.report()
     assert site.server.keys.heritage() == site.secrets
@@ -106,18 +106,18 @@ async def test_a_client_fetches_each_file_also_after_the_ca_has_changed(site, ca
     for file in each_damage(client.data, [OF_CLIENTS[1], *OF_CLIENTS]):
         await client.start()
         assert files_of(caplog, mending.MENDED) == [file]
-        assert client.keys.folder.authority.read_text() == site.secrets.authority
+        assert client.keys.directory.authority.read_text() == site.secrets.authority
         assert client.keys.gossip_keys() == site.secrets.gossip_keys
 
 
 async def test_a_client_waits_for_a_server_and_names_the_file(site, caplog):
     client = await site.client("web")
-    client.keys.folder.certificate.write_bytes(b"")
+    client.keys.directory.certificate.write_bytes(b"")
     client.ask = nobody
     starting = asyncio.create_task(client.start())
     try:
         await until(lambda: "no server has sent a new one" in caplog.text)
-        assert files_of(caplog, "no server has sent") == [str(client.keys.folder.certificate)]
+        assert files_of(caplog, "no server has sent") == [str(client.keys.directory.certificate)]
         client.ask = ask
         await starting
     finally:
@@ -127,10 +127,10 @@ async def test_a_client_waits_for_a_server_and_names_the_file(site, caplog):
 @pytest.mark.ci
 async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_newest_one_that_it_knows(site, caplog):
     client, sent = await site.client("web"), []
-    folder = client.keys.folder
-    papers = folder.read_papers()
-    folder.write_papers(replace(papers, authorities=(*new_heritage("consul.").fingerprints, papers.fingerprint)))
-    folder.authority.write_bytes(b"")
+    directory = client.keys.directory
+    papers = directory.read_papers()
+    directory.write_papers(replace(papers, authorities=(*new_heritage("consul.").fingerprints, papers.fingerprint)))
+    directory.authority.write_bytes(b"")
     client.ask = lambda *arguments: sent.append(arguments[-1]) or ask(*arguments)
     starting = asyncio.create_task(client.start())
     await until(lambda: "no server has sent a new one" in caplog.text)
@@ -141,9 +141,9 @@ async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_n
 @pytest.mark.ci
 async def test_a_client_that_is_no_member_is_told_the_way_back(site):
     client = await site.client("web")
-    folder = client.keys.folder
-    folder.write_papers(replace(folder.read_papers(), token=FILE.tokens.client_invitation))
-    folder.certificate.write_bytes(b"")
+    directory = client.keys.directory
+    directory.write_papers(replace(directory.read_papers(), token=FILE.tokens.client_invitation))
+    directory.certificate.write_bytes(b"")
     with pytest.raises(RostraError, match=r"node\.pem: damaged.*no member.*move the directory .*admission away.*new invitation"):
         await client.start()
 
@@ -152,8 +152,8 @@ async def test_a_client_that_is_no_member_is_told_the_way_back(site):
 @pytest.mark.parametrize("name", ["node-key.pem", "token"])
 async def test_damage_before_the_admission_does_not_count(site, name):
     client = site.node("web")
-    (folder := client.data / "admission").mkdir(parents=True)
-    (folder / name).write_bytes(b"web 0123")
+    (directory := client.data / "admission").mkdir(parents=True)
+    (directory / name).write_bytes(b"web 0123")
     await client.start(await site.invitation())
     await client.reporter.report()
     assert client.gossip_keys == site.secrets.gossip_keys

@@ -35,9 +35,9 @@ ADMITTED = Answer(servers=("a server",))
 class Server:
     """Has changed its authority twice. ``admits`` has the requests with a secret."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder, self.number = folder, free_port()
-        settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={folder}/server"], {}).settings
+    def __init__(self, directory: Path) -> None:
+        self.directory, self.number = directory, free_port()
+        settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={directory}/server"], {}).settings
         NodeKeys(settings).keep_heritage(PRESENT, CertificateNames.of("dc1", "consul"))
         tls = server_context(Certificates("tls.internal_rpc", settings.tls.internal_rpc), protocols=(), ask_clients=False)
         self.port = AdmissionPort("127.0.0.1", self.number, tls, self._answer)
@@ -53,7 +53,7 @@ class Server:
 
     def newcomer(self, *flags: str, **fields: Any) -> Newcomer:
         invite = Invite((f"127.0.0.1:{self.number}",), fingerprint_of(FIRST.authority), "secret", False, 0, "dc1", "consul.")
-        settings = load(["-bind=127.0.0.1", f"-data-dir={self.folder}", f"-admission-port={self.number}", *flags], {}).settings
+        settings = load(["-bind=127.0.0.1", f"-data-dir={self.directory}", f"-admission-port={self.number}", *flags], {}).settings
         return Newcomer(settings, replace(invite, **fields))
 
 

@@ -100,7 +100,7 @@ def test_a_key_file_that_cannot_work_is_refused(tmp_path, flags, words):
     assert not (tmp_path / "data").exists()
 
 
-async def test_the_folder_keeps_its_key_and_refuses_another():
+async def test_the_directory_keeps_its_key_and_refuses_another():
     first = loaded(KEY, "-node=s1", *BEGINS, *APART)
     await enter(first)
     later = loaded(*APART).settings
@@ -114,7 +114,7 @@ async def test_the_folder_keeps_its_key_and_refuses_another():
 
 
 async def test_a_role_without_files_exits_with_advice_when_gossip_answers_elsewhere(site):
-    own, door = site.server.keys.folder, f"-gossip=127.0.0.1:{site.port}"  # any port with TLS
+    own, door = site.server.keys.directory, f"-gossip=127.0.0.1:{site.port}"  # any port with TLS
     by_hand = f'-hcl=tls {{ internal_rpc {{ ca_file = "{own.authority}" cert_file = "{own.certificate}" key_file = "{own.key}" }} }}'
     for flags, words in (
         ([*BEGINS, "-roles=catalog"], "-node-key-file"),
@@ -159,7 +159,7 @@ async def test_a_process_that_gossip_does_not_answer_goes_on_reporting(site):
 @pytest.mark.ci
 async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record_in_the_log(site):
     await site.server.reporter.report()
-    own, other = site.server.keys.folder.key.read_bytes(), make_key()
+    own, other = site.server.keys.directory.key.read_bytes(), make_key()
     send = partial(ask, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
 
     def report(shown, signing):
@@ -173,7 +173,7 @@ async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record
 
 @pytest.mark.ci
 async def test_a_newcomer_stores_the_admission_ports(site):
-    assert (await site.client("web")).keys.folder.read_papers().issuers == (f"127.0.0.1:{site.port}",)
+    assert (await site.client("web")).keys.directory.read_papers().issuers == (f"127.0.0.1:{site.port}",)
 
 
 def test_the_role_local_is_not_missed_before_it_has_ever_run():
@@ -194,6 +194,6 @@ async def test_a_process_that_waited_with_a_wrong_key_is_told_so_and_starts_with
     await stop(waiting)
     await second.start(KEY, *flags)
     assert second.keys.public_key() == first.keys.public_key()
-    assert second.keys.folder.read_papers().token == first.keys.folder.read_papers().token
+    assert second.keys.directory.read_papers().token == first.keys.directory.read_papers().token
     (reason,) = (each.reason for each in caplog.records if "no server has admitted" in each.message)
     assert "-node-key-file" in reason.partition("rostra node remove")[0]

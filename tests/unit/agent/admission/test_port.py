@@ -110,7 +110,7 @@ async def test_a_silent_caller_is_closed(server: Server, monkeypatch: pytest.Mon
 async def test_auto_encrypt_renews_at_the_start_only_if_the_names_have_changed(server: Server, tmp_path: Path) -> None:
     view = GossipView("dc1")
     view.servers["s"] = replace(member("s", server=True, admit=f"{server.number}:{server.keys.authority_name()}"), address="127.0.0.1")
-    flags = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'c'}", f'-hcl=ca_file = "{server.keys.folder.authority}"']
+    flags = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'c'}", f'-hcl=ca_file = "{server.keys.directory.authority}"']
 
     async def renews(names: str) -> bool:
         loaded = load([*flags, f"-hcl=auto_encrypt {{ tls = true {names} }}"], {})
@@ -130,10 +130,10 @@ async def test_auto_encrypt_renews_at_the_start_only_if_the_names_have_changed(s
 async def test_a_client_whose_renewal_is_refused_still_stores_the_authorities(server: Server, tmp_path: Path) -> None:
     view = GossipView("dc1")
     view.servers["s"] = replace(member("s", server=True, admit=f"{server.number}:{server.keys.authority_name()}"), address="127.0.0.1")
-    flags = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'c'}", f'-hcl=ca_file = "{server.keys.folder.authority}"']
+    flags = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'c'}", f'-hcl=ca_file = "{server.keys.directory.authority}"']
     loaded = load([*flags, '-hcl=auto_encrypt { tls = true dns_san = ["server.dc1.consul"] }'], {})
     await enter(loaded)
     certificates = ProcessCertificates(loaded.settings.tls)
     assert certificates.internal_rpc is not None
     assert await AutoEncrypt(loaded.settings, IDENTITY, certificates.internal_rpc, str, view, certificates.follow).step()
-    assert (tmp_path / "c/admission/client-authorities.pem").read_bytes() == server.keys.folder.authority.read_bytes()
+    assert (tmp_path / "c/admission/client-authorities.pem").read_bytes() == server.keys.directory.authority.read_bytes()

@@ -48,14 +48,14 @@ def record(site, name):
 
 
 def copied_request(node, invitation):
-    return Admit(invitation.secret, 0, node.name, node.keys.public_key().decode(), node.keys.folder.read_papers().token)
+    return Admit(invitation.secret, 0, node.name, node.keys.public_key().decode(), node.keys.directory.read_papers().token)
 
 
 @pytest.mark.parametrize("for_servers", [True, pytest.param(False, marks=pytest.mark.ci)])
 async def test_a_used_invitation_gives_no_secrets_without_the_private_key(site, for_servers):
     invitation = await invite(site, for_servers=for_servers)
     node = await site.node("second").start(f"-invite={invitation.text}")
-    request, key = copied_request(node, invitation), node.keys.folder.key.read_bytes()
+    request, key = copied_request(node, invitation), node.keys.directory.key.read_bytes()
     with pytest.raises(Unavailable, match=NOT_SIGNED):
         await send(site, request)
 

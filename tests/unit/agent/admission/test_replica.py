@@ -20,8 +20,8 @@ from rostra.errors import ConfigError
 from .site import NAMES, new_file, site_in
 
 
-def replica(folder, invitation):
-    return load(["-servers=127.0.0.2:9300", f"-data-dir={folder}", invitation], {}, role="dns")
+def replica(directory, invitation):
+    return load(["-servers=127.0.0.2:9300", f"-data-dir={directory}", invitation], {}, role="dns")
 
 
 @pytest.mark.ci
@@ -36,8 +36,8 @@ async def test_neither_the_admission_nor_a_report_gives_a_gossip_key(tmp_path):
         loaded = replica(tmp_path, await site.invitation())
         await enter(loaded, None, Environment(utc_now, asking))
         keys = NodeKeys(loaded.settings)
-        papers = keys.folder.read_papers()
-        report = partial(signed, Renew(papers.node, keys.public_key().decode(), papers.token, epoch=1), keys.folder.key.read_bytes())
+        papers = keys.directory.read_papers()
+        report = partial(signed, Renew(papers.node, keys.public_key().decode(), papers.token, epoch=1), keys.directory.key.read_bytes())
         for _ in range(2):
             await asking(f"127.0.0.1:{site.port}", client_context(is_verified=False), NAMES.server, report)
     assert [(each.gossip_keys, each.heritage) for each in answers if each.certificate] == [((), None)] * 3

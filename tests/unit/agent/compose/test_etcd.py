@@ -29,40 +29,40 @@ class Members:
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
-    """The data folder of a server with a Raft log."""
+def directory(tmp_path: Path) -> Path:
+    """The data directory of a server with a Raft log."""
     (tmp_path / "consensus").mkdir()
     (tmp_path / "consensus" / "log.mdb").write_bytes(b"log")
     return tmp_path
 
 
-async def test_a_server_with_a_raft_log_begins_no_log_on_etcd_unasked(folder: Path) -> None:
+async def test_a_server_with_a_raft_log_begins_no_log_on_etcd_unasked(directory: Path) -> None:
     with pytest.raises(ConfigError, match=r"etcd has no log at /ours/.*etcd.first_index"):
-        await FormerLog(folder, Members(has_log=False), "/ours/", may_begin=False).put_aside()
-    assert (folder / "consensus" / "log.mdb").exists()
+        await FormerLog(directory, Members(has_log=False), "/ours/", may_begin=False).put_aside()
+    assert (directory / "consensus" / "log.mdb").exists()
 
 
 @pytest.mark.parametrize(("has_log", "may_begin"), [(True, False), (False, True)])
-async def test_the_raft_log_is_put_aside_once_the_log_is_on_etcd(folder: Path, has_log: bool, may_begin: bool) -> None:
-    former = FormerLog(folder, Members(has_log=has_log), "/ours/", may_begin=may_begin)
+async def test_the_raft_log_is_put_aside_once_the_log_is_on_etcd(directory: Path, has_log: bool, may_begin: bool) -> None:
+    former = FormerLog(directory, Members(has_log=has_log), "/ours/", may_begin=may_begin)
     await former.put_aside()
-    assert (folder / FORMER / "log.mdb").read_bytes() == b"log"
-    assert not (folder / "consensus").exists()
+    assert (directory / FORMER / "log.mdb").read_bytes() == b"log"
+    assert not (directory / "consensus").exists()
     await former.put_aside()
 
 
-async def test_a_former_log_is_not_overwritten(folder: Path) -> None:
-    (folder / FORMER).mkdir()
+async def test_a_former_log_is_not_overwritten(directory: Path) -> None:
+    (directory / FORMER).mkdir()
     with pytest.raises(RostraError, match="is there already"):
-        await FormerLog(folder, Members(has_log=True), "/ours/", may_begin=False).put_aside()
+        await FormerLog(directory, Members(has_log=True), "/ours/", may_begin=False).put_aside()
 
 
 @pytest.mark.parametrize("place", ["raft", "consensus"])
-async def test_a_recovery_of_raft_is_refused(folder: Path, place: str) -> None:
-    (folder / place).mkdir(exist_ok=True)
-    (folder / place / "peers.json").write_text("[]")
+async def test_a_recovery_of_raft_is_refused(directory: Path, place: str) -> None:
+    (directory / place).mkdir(exist_ok=True)
+    (directory / place / "peers.json").write_text("[]")
     with pytest.raises(ConfigError, match=r"peers.json: is for the built-in Raft"):
-        await FormerLog(folder, Members(has_log=True), "/ours/", may_begin=True).put_aside()
+        await FormerLog(directory, Members(has_log=True), "/ours/", may_begin=True).put_aside()
 
 
 def test_files_that_cannot_be_used_are_named(tmp_path: Path) -> None:

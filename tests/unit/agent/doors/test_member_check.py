@@ -47,16 +47,16 @@ def certificate(authority: KeyPair, name: str, node: str = "", key: bytes = b"")
 class Port:
     """``Once`` answers at once, ``Wait`` never, and ``Flood`` sends without end. ``open`` counts the calls of the last two."""
 
-    def __init__(self, world: World, folder: Path, stack: AsyncExitStack) -> None:
+    def __init__(self, world: World, directory: Path, stack: AsyncExitStack) -> None:
         self.world = world
         self.open = self.asked = 0
         self.failure: RostraError | None = None
         """What the catalog answers instead."""
-        self._folder, self._stack = folder, stack
+        self._directory, self._stack = directory, stack
         self.own = certificate(NEW, SERVER)
         for name, content in (("ca", NEW.certificate + OLD.certificate), ("cert", self.own.certificate), ("key", self.own.key)):
-            (folder / name).write_bytes(content)
-        files = {"ca_file": f"{folder}/ca", "cert_file": f"{folder}/cert", "key_file": f"{folder}/key", "ca_path": ""}
+            (directory / name).write_bytes(content)
+        files = {"ca_file": f"{directory}/ca", "cert_file": f"{directory}/cert", "key_file": f"{directory}/key", "ca_path": ""}
         self._certificates = Certificates("tls.internal_rpc", TlsSettings(**files, tls_min_version="TLSv1_2", verify_incoming=True))
         self._address = f"127.61.0.2:{Ports.free('127.61.0.2').server}"
 
@@ -97,7 +97,7 @@ class Port:
         await self.world.role.writes.write(RemoveAccess(AccessKind.TOKEN, node_accessor(node)))
 
     def drop_old_authority(self) -> None:
-        (self._folder / "ca").write_bytes(NEW.certificate)
+        (self._directory / "ca").write_bytes(NEW.certificate)
         self._certificates.material = self._certificates.read()
 
     async def _ask(self, ask: Callable[[aio.Channel], Awaitable[Any]]) -> Any:

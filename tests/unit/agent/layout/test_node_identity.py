@@ -86,14 +86,14 @@ class Peer:
 class Process:
     """A ``NodeIdentity`` with its wiring. ``source`` is the service that it reads from."""
 
-    def __init__(self, folder, role, *flags, stored=None, source="catalog"):
+    def __init__(self, directory, role, *flags, stored=None, source="catalog"):
         self.peer = Peer(status_of())
-        self.file = folder and folder / f"{role}.identity"
+        self.file = directory and directory / f"{role}.identity"
         if stored is not None:
             self.file.write_bytes(msgspec.json.encode(stored))
             if stored.has_log:
-                (folder / "consensus").mkdir()
-                (folder / "consensus/log.mdb").touch()
+                (directory / "consensus").mkdir()
+                (directory / "consensus/log.mdb").touch()
         self.own = SimpleNamespace(id="this", link_failures=0, gossip_heard_at_s=0.0)
         self.control = SimpleNamespace(node=SimpleNamespace(own=self.own, listed=list), is_leaving=False)
         self.wiring = SimpleNamespace(
@@ -104,7 +104,7 @@ class Process:
             is_here=lambda wanted: wanted == role,
             reconnect=lambda _: None,
         )
-        self.identity = NodeIdentity(loaded(role, *flags), self.wiring, folder)
+        self.identity = NodeIdentity(loaded(role, *flags), self.wiring, directory)
 
     def find(self):
         return asyncio.create_task(asyncio.wait_for(self.identity.find(lambda: CONFIGURED), 2 * (FORGOTTEN_S + RESTART_S)))

@@ -13,9 +13,9 @@ from .site import site_with
 SMALL, LARGE = 24, 1050
 """Nodes, each with an instance of web."""
 WEB, NODES, CHECKS, NAMES = Ask("instances", "web"), Ask("nodes"), Ask("checks"), Ask("names")
-KEY, FOLDER = Ask("key", "app/B"), Ask("folder", "app/")
+KEY, DIRECTORY = Ask("key", "app/B"), Ask("folder", "app/")
 CHOSEN = Ask("instances", "WEB", tags=("bLUE", "V1"), zone="z0", passing=True, filtered=True)
-PLAIN = (WEB, NODES, CHECKS, NAMES, KEY, FOLDER)
+PLAIN = (WEB, NODES, CHECKS, NAMES, KEY, DIRECTORY)
 ASKS = (
     *PLAIN,
     CHOSEN,
@@ -50,8 +50,8 @@ async def assert_waits_for_the_leader(site, ask, who, read):
 
 
 @asynccontextmanager
-async def at_follower(folder, size):
-    async with site_with(folder, 5, size) as site:
+async def at_follower(directory, size):
+    async with site_with(directory, 5, size) as site:
         site.log.lead(2)
         await asyncio.sleep(1)
         yield site

@@ -13,7 +13,7 @@ import httptools
 
 from rostra.agent import compose as builders
 from rostra.agent.compose.composition import compose
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.common.model.identity import Identity
 from rostra.config import load
 from rostra.gateway.server.at_once import AtOnce
@@ -100,7 +100,7 @@ class LiveNode:
 
     async def start(self, stack, roles, flags, directory):
         loaded = load([*flags, f"-roles={roles}"], {})
-        process = context_for(loaded, IDENTITY, DataFolder(directory, loaded.settings.roles.run))
+        process = context_for(loaded, IDENTITY, DataDirectory(directory, loaded.settings.roles.run))
         stack.push_async_callback(process.wiring.close)
         built = compose(process)
         for part in built.services.parts:

@@ -22,7 +22,7 @@ FILTERS = {"instances": "Service.Port != 81", "nodes": "Meta.zone != z1", "check
 
 @dataclass(frozen=True)
 class Ask:
-    """``kind``: instances (of the service ``name``), nodes, checks, names, folder or key."""
+    """``kind``: instances (of the service ``name``), nodes, checks, names, directory or key."""
 
     kind: str
     name: str = ""
@@ -140,8 +140,8 @@ class Model:
                 tags.setdefault(each.service.name, set()).update(each.service.tags)
         return [(name, tuple(sorted(tags[name]))) for name in sorted(tags)]
 
-    def _folder(self, ask, who):
+    def _directory(self, ask, who):
         return sorted(pair for pair in self.keys.items() if pair[0].startswith(ask.name) and sees(who, key=pair[0]))
 
     def _key(self, ask, who):
-        return [pair for pair in self._folder(ask, who) if pair[0] == ask.name]
+        return [pair for pair in self._directory(ask, who) if pair[0] == ask.name]

@@ -104,8 +104,8 @@ class Agent:
 
 
 class Site:
-    def __init__(self, folder):
-        self._folder = folder
+    def __init__(self, directory):
+        self._directory = directory
         self.log = FakeConsensus()
         self.model = Model(self.log.do)
         self._client = self._load()
@@ -119,10 +119,10 @@ class Site:
         self.channel = Tap(server.wiring.handlers)
 
     def _load(self, *flags):
-        path = self._folder / "agent.json"
+        path = self._directory / "agent.json"
         path.write_text(json.dumps({"acl": {"enabled": True, "default_policy": "deny"}}))
         machine = Machine("n1", (InterfaceAddress("lo", "127.0.0.1", 8),), "lo")
-        return load([*flags, "-bind=127.0.0.1", f"-data-dir={self._folder}", f"-config-file={path}"], {}, machine=machine)
+        return load([*flags, "-bind=127.0.0.1", f"-data-dir={self._directory}", f"-config-file={path}"], {}, machine=machine)
 
     def _context(self, loaded):
         process = context_for(loaded, replace(IDENTITY, server=loaded.settings.server.enabled), rng=random.Random(1))
@@ -166,8 +166,8 @@ async def running(part):
 
 
 @asynccontextmanager
-async def site_with(folder, seed, nodes):
-    site = Site(folder)
+async def site_with(directory, seed, nodes):
+    site = Site(directory)
     async with running(site.catalog):
         await until(lambda: site.catalog.ready)
         site.log.lead(1, here=True)

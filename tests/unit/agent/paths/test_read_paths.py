@@ -21,7 +21,7 @@ from .expectations import (
     ASKS,
     CHECKS,
     CHOSEN,
-    FOLDER,
+    DIRECTORY,
     KEY,
     LARGE,
     NODES,
@@ -100,7 +100,7 @@ async def test_first_watched_and_repeated_reads(tmp_path, place, seed, who):
                 agent.tap.way()
                 for more in ({}, {"stale": "1"}, {"consistent": "1"}):
                     assert await http(agent, ask, who, **more) == changed, (ask, more)
-                    assert ask in (KEY, FOLDER) or agent.tap.way() == "local", (ask, more)
+                    assert ask in (KEY, DIRECTORY) or agent.tap.way() == "local", (ask, more)
 
 
 @pytest.mark.parametrize("who", RIGHTS)

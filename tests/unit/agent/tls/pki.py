@@ -1,4 +1,4 @@
-"""Authorities and certificates for tests, as files in a folder."""
+"""Authorities and certificates for tests, as files in a directory."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ NOTHING = TlsSettings(ca_file="", ca_path="", cert_file="", key_file="", tls_min
 class Pki:
     """One authority and what it has signed. Files are named after what they hold."""
 
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(exist_ok=True)
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        directory.mkdir(exist_ok=True)
+        self.directory = directory
         self.authority = make_authority(utc_now(), 10)
-        self.ca_file = folder / "ca.pem"
+        self.ca_file = directory / "ca.pem"
         self.ca_file.write_bytes(self.authority.certificate)
 
     def make(
@@ -43,8 +43,8 @@ class Pki:
         return made
 
     def write(self, name: str, pair: KeyPair) -> None:
-        (self.folder / f"{name}.pem").write_bytes(pair.certificate)
-        key = self.folder / f"{name}-key.pem"
+        (self.directory / f"{name}.pem").write_bytes(pair.certificate)
+        key = self.directory / f"{name}-key.pem"
         key.touch(0o600)
         key.write_bytes(pair.key)
 
@@ -61,8 +61,8 @@ class Pki:
         return TlsSettings(
             ca_file=str(self.ca_file if ca_file is None else ca_file),
             ca_path="",
-            cert_file=str(self.folder / f"{name}.pem"),
-            key_file=str(self.folder / f"{name}-key.pem"),
+            cert_file=str(self.directory / f"{name}.pem"),
+            key_file=str(self.directory / f"{name}-key.pem"),
             tls_min_version=tls_min_version,
             verify_incoming=verify_incoming,
             verify_server_hostname=verify_server_hostname,

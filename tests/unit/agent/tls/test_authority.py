@@ -17,7 +17,7 @@ OPENSSL = shutil.which("openssl")
 
 
 @pytest.fixture(autouse=True)
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
@@ -36,37 +36,37 @@ def days_of(path: Path) -> int:
     return (made.not_valid_after_utc - made.not_valid_before_utc).days
 
 
-def test_an_authority_is_saved_with_its_key_for_its_owner_alone(folder: Path, capsys: Out) -> None:
+def test_an_authority_is_saved_with_its_key_for_its_owner_alone(directory: Path, capsys: Out) -> None:
     assert tls("ca", "create") == 0
     assert capsys.readouterr().out == "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n"
-    assert stat.S_IMODE((folder / "consul-agent-ca-key.pem").stat().st_mode) == 0o600
-    assert days_of(folder / "consul-agent-ca.pem") == 1825
+    assert stat.S_IMODE((directory / "consul-agent-ca-key.pem").stat().st_mode) == 0o600
+    assert days_of(directory / "consul-agent-ca.pem") == 1825
 
 
-def test_an_authority_gets_the_common_name_and_the_id_of_its_cluster(folder: Path) -> None:
+def test_an_authority_gets_the_common_name_and_the_id_of_its_cluster(directory: Path) -> None:
     assert tls("ca", "create", f"-common-name={'x' * 65}") == 1
     assert tls("ca", "create", "-common-name=Shop CA", "-cluster-id=1234") == 0
-    made = x509.load_pem_x509_certificate((folder / "consul-agent-ca.pem").read_bytes())
+    made = x509.load_pem_x509_certificate((directory / "consul-agent-ca.pem").read_bytes())
     assert made.subject.rfc4514_string().startswith("CN=Shop CA,")
     assert [each.value for each in made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value] == ["spiffe://1234.consul"]
     assert tls("cert", "create", "-server") == 0
 
 
-def test_an_authority_is_never_written_over_another(folder: Path, capsys: Out) -> None:
+def test_an_authority_is_never_written_over_another(directory: Path, capsys: Out) -> None:
     tls("ca", "create")
-    before = {path: path.read_bytes() for path in folder.iterdir()}
+    before = {path: path.read_bytes() for path in directory.iterdir()}
     assert tls("ca", "create") == 1
     assert capsys.readouterr().err == "consul-agent-ca.pem already exists.\n"
-    assert {path: path.read_bytes() for path in folder.iterdir()} == before
+    assert {path: path.read_bytes() for path in directory.iterdir()} == before
 
 
-def test_an_authority_can_be_kept_to_its_domain(folder: Path) -> None:
+def test_an_authority_can_be_kept_to_its_domain(directory: Path) -> None:
     tls("ca", "create", "-domain=example", "-name-constraint", "-additional-name-constraint=foo.bar", "-days=10")
-    made = x509.load_pem_x509_certificate((folder / "example-agent-ca.pem").read_bytes())
+    made = x509.load_pem_x509_certificate((directory / "example-agent-ca.pem").read_bytes())
     constraints = made.extensions.get_extension_for_class(x509.NameConstraints)
     assert constraints.critical
     assert [each.value for each in constraints.value.permitted_subtrees or ()] == ["foo.bar", "example", "localhost"]
-    assert days_of(folder / "example-agent-ca.pem") == 10
+    assert days_of(directory / "example-agent-ca.pem") == 10
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_an_authority_can_be_kept_to_its_domain(folder: Path) -> None:
          ["client.dc1.consul", "a.b", "c.d", "localhost", "10.0.0.1", "127.0.0.1"]),
     ],
 )  # fmt: skip
-def test_certificates_bear_consuls_names(folder: Path, capsys: Out, flags: list[str], prefix: str, names: list[str]) -> None:
+def test_certificates_bear_consuls_names(directory: Path, capsys: Out, flags: list[str], prefix: str, names: list[str]) -> None:
     tls("ca", "create")
     capsys.readouterr()
     assert tls("cert", "create", *flags) == 0
@@ -89,17 +89,17 @@ def test_certificates_bear_consuls_names(folder: Path, capsys: Out, flags: list[
     assert said.endswith(
         f"==> Using consul-agent-ca.pem and consul-agent-ca-key.pem\n==> Saved {prefix}-0.pem\n==> Saved {prefix}-0-key.pem\n"
     )
-    assert names_in(folder / f"{prefix}-0.pem") == names
-    assert stat.S_IMODE((folder / f"{prefix}-0-key.pem").stat().st_mode) == 0o600
-    assert days_of(folder / f"{prefix}-0.pem") == 365
+    assert names_in(directory / f"{prefix}-0.pem") == names
+    assert stat.S_IMODE((directory / f"{prefix}-0-key.pem").stat().st_mode) == 0o600
+    assert days_of(directory / f"{prefix}-0.pem") == 365
 
 
-def test_each_certificate_gets_the_next_number(folder: Path) -> None:
+def test_each_certificate_gets_the_next_number(directory: Path) -> None:
     tls("ca", "create")
-    (folder / "dc1-server-consul-1-key.pem").touch()
+    (directory / "dc1-server-consul-1-key.pem").touch()
     for _ in range(2):
         tls("cert", "create", "-server")
-    assert sorted(path.name for path in folder.glob("dc1-server*0.pem")) + sorted(path.name for path in folder.glob("*2.pem")) == [
+    assert sorted(path.name for path in directory.glob("dc1-server*0.pem")) + sorted(path.name for path in directory.glob("*2.pem")) == [
         "dc1-server-consul-0.pem",
         "dc1-server-consul-2.pem",
     ]
@@ -120,19 +120,19 @@ def test_each_certificate_gets_the_next_number(folder: Path) -> None:
         (["-server", "-additional-ipaddress=x"], "'x' does not appear to be an IPv4 or IPv6 address"),
     ],
 )
-def test_what_cannot_be_made_is_refused_and_leaves_nothing(folder: Path, capsys: Out, flags: list[str], problem: str) -> None:
+def test_what_cannot_be_made_is_refused_and_leaves_nothing(directory: Path, capsys: Out, flags: list[str], problem: str) -> None:
     tls("ca", "create")
     tls("ca", "create", "-domain=other")
-    before = sorted(folder.iterdir())
+    before = sorted(directory.iterdir())
     capsys.readouterr()
     assert tls("cert", "create", *flags) == 1
     assert capsys.readouterr().err.startswith(problem)
-    assert sorted(folder.iterdir()) == before
+    assert sorted(directory.iterdir()) == before
 
 
 @pytest.mark.skipif(OPENSSL is None, reason="openssl is not on PATH")
 @pytest.mark.parametrize("kind", ["server", "client", "cli"])
-def test_openssl_finds_them_good(kind: str, folder: Path) -> None:
+def test_openssl_finds_them_good(kind: str, directory: Path) -> None:
     tls("ca", "create", "-name-constraint")
     tls("cert", "create", f"-{kind}")
     command = [OPENSSL or "", "verify", "-x509_strict", "-CAfile", "consul-agent-ca.pem", f"dc1-{kind}-consul-0.pem"]

@@ -103,7 +103,7 @@ async def test_a_peer_of_another_authority_is_refused_by_server_and_by_client(
     assert not await try_out(agent(only("internal_rpc", stranger.settings())), server.address)
     assert "not from an authority that this agent trusts" in reasons(caplog)[0]
     # One that trusts the server, but is of another authority itself: only the server can refuse it.
-    both = pki.folder / "both.pem"
+    both = pki.directory / "both.pem"
     both.write_bytes(pki.ca_file.read_bytes() + stranger.ca_file.read_bytes())
     caplog.clear()
     assert not await try_out(agent(only("internal_rpc", stranger.settings(ca_file=both))), server.address)
@@ -168,7 +168,7 @@ async def test_a_reload_swaps_the_certificate_under_a_stream_that_goes_on(pki: P
     watch = health_pb2_grpc.HealthStub(channel).Watch(health_pb2.HealthCheckRequest())
     assert (await watch.read()).status == health_pb2.HealthCheckResponse.SERVING
 
-    following = Pki(pki.folder.parent / "following")
+    following = Pki(pki.directory.parent / "following")
     pair = following.make()
     pki.ca_file.write_bytes(following.authority.certificate)
     pki.write("server", pair)
@@ -219,7 +219,7 @@ async def test_an_older_connection_closes_after_its_last_call(pki: Pki, serve: S
 async def test_a_unix_socket_needs_no_certificate(pki: Pki) -> None:
     certificates = ProcessCertificates(only("internal_rpc", pki.settings()))
     assert certificates.internal_rpc is not None
-    address = f"unix:{pki.folder}/door.sock"
+    address = f"unix:{pki.directory}/door.sock"
     door = Door("role door", [address], Handlers(), {}, server_credentials(certificates.internal_rpc, ask_clients=True))
     await door.start()
     async with SecureConnector(certificates, NAMES).connect(address) as channel:

@@ -133,7 +133,7 @@ def append(file: Path, certificate: bytes) -> None:
 
 @pytest.mark.parametrize(("file", "key"), [("ca.pem", "tls.https.ca_file"), ("server.pem", "tls.https.cert_file")])
 def test_authorities_and_intermediates_count(lasting: Pki, file: str, key: str) -> None:
-    append(lasting.folder / file, authority(990, 1000).certificate)
+    append(lasting.directory / file, authority(990, 1000).certificate)
     assert notes(lasting) == [("certificate expires soon", key)]
 
 
@@ -155,7 +155,7 @@ def test_an_authority_that_was_renewed_does_not_count(lasting: Pki) -> None:
 
 
 def test_the_certificates_for_etcd_count(pki: Pki) -> None:
-    found = etcd_lifetimes(SimpleNamespace(ca_file=str(pki.ca_file), cert_file=str(pki.folder / "server.pem")), utc_now())
+    found = etcd_lifetimes(SimpleNamespace(ca_file=str(pki.ca_file), cert_file=str(pki.directory / "server.pem")), utc_now())
     assert [(each.key, each.use) for each in found] == [("etcd.cert_file", "etcd"), ("etcd.ca_file", "etcd")]
 
 

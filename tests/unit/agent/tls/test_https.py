@@ -67,7 +67,7 @@ def client(pki: Pki, shows: Pki | None = None, version: ssl.TLSVersion | None = 
     if version is not None:
         context.maximum_version = version
     if shows is not None:
-        context.load_cert_chain(shows.folder / "cli.pem", shows.folder / "cli-key.pem")
+        context.load_cert_chain(shows.directory / "cli.pem", shows.directory / "cli-key.pem")
     return context
 
 
@@ -110,7 +110,7 @@ async def test_a_reload_is_seen_by_the_next_handshake_and_not_by_a_connection(pk
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=client(pki, pki), server_hostname="localhost")
     serial = ssl_serial(writer)
 
-    following = Pki(pki.folder.parent / "following")
+    following = Pki(pki.directory.parent / "following")
     pki.write("server", following.make())
     following.make("cli", "cli", ["cli.dc1.consul"])
     pki.ca_file.write_bytes(following.authority.certificate)

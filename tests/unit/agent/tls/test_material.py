@@ -33,8 +33,8 @@ def problems(settings: TlsSettings, section: str = "tls.internal_rpc") -> tuple[
 def test_what_was_checked_is_what_is_used(pki: Pki) -> None:
     material = read_material("tls.internal_rpc", pki.settings(), utc_now())
     assert material.authorities == pki.ca_file.read_bytes()
-    assert material.chain == (pki.folder / "server.pem").read_bytes()
-    assert material.key == (pki.folder / "server-key.pem").read_bytes()
+    assert material.chain == (pki.directory / "server.pem").read_bytes()
+    assert material.key == (pki.directory / "server-key.pem").read_bytes()
     assert timedelta(days=4) < material.lifetimes[0].ends - utc_now() < timedelta(days=6)
 
 
@@ -43,16 +43,16 @@ def test_a_key_never_shows_in_what_is_printed(pki: Pki) -> None:
 
 
 def test_every_file_that_is_missing_is_named_with_its_key(pki: Pki) -> None:
-    shutil.rmtree(pki.folder)
+    shutil.rmtree(pki.directory)
     assert problems(pki.settings()) == tuple(
-        f"tls.internal_rpc.{key} {pki.folder}/{name}: no such file or directory"
+        f"tls.internal_rpc.{key} {pki.directory}/{name}: no such file or directory"
         for key, name in (("ca_file", "ca.pem"), ("cert_file", "server.pem"), ("key_file", "server-key.pem"))
     )
 
 
 @pytest.mark.parametrize("mode", [0o644, 0o604, 0o602, 0o601])
 def test_a_key_that_everybody_may_use_is_taken_with_a_warning(pki: Pki, mode: int, caplog: pytest.LogCaptureFixture) -> None:
-    key = pki.folder / "server-key.pem"
+    key = pki.directory / "server-key.pem"
     key.chmod(mode)
     with caplog.at_level(logging.WARNING, "rostra"):
         ProcessCertificates(only("internal_rpc", pki.settings())).warn()
@@ -63,22 +63,22 @@ def test_a_key_that_everybody_may_use_is_taken_with_a_warning(pki: Pki, mode: in
 
 @pytest.mark.parametrize("mode", [0o600, 0o440, 0o640])
 def test_a_key_may_be_shared_with_a_group(pki: Pki, mode: int, caplog: pytest.LogCaptureFixture) -> None:
-    (pki.folder / "server-key.pem").chmod(mode)
+    (pki.directory / "server-key.pem").chmod(mode)
     with caplog.at_level(logging.WARNING, "rostra"):
         ProcessCertificates(only("internal_rpc", pki.settings())).warn()
     assert "private key" not in caplog.text
 
 
 def test_a_key_of_another_certificate_is_refused(pki: Pki) -> None:
-    (pki.folder / "server.pem").write_bytes(pki.make("other").certificate)
+    (pki.directory / "server.pem").write_bytes(pki.make("other").certificate)
     (problem,) = problems(pki.settings())
-    assert problem.startswith(f"tls.internal_rpc.key_file {pki.folder}/server-key.pem: is not the key of tls.internal_rpc.cert_file")
+    assert problem.startswith(f"tls.internal_rpc.key_file {pki.directory}/server-key.pem: is not the key of tls.internal_rpc.cert_file")
 
 
 def test_an_expired_certificate_is_refused(pki: Pki) -> None:
     pki.make(ago_days=9, days=2)
     (problem,) = problems(pki.settings())
-    assert problem.startswith(f"tls.internal_rpc.cert_file {pki.folder}/server.pem: expired on 20")
+    assert problem.startswith(f"tls.internal_rpc.cert_file {pki.directory}/server.pem: expired on 20")
 
 
 def test_a_certificate_of_the_future_is_refused(pki: Pki) -> None:
@@ -99,19 +99,19 @@ def test_for_https_any_authority_will_do(pki: Pki, stranger: Pki) -> None:
 @pytest.mark.parametrize(("name", "key", "what"), [("ca.pem", "ca_file", "certificate"), ("server.pem", "cert_file", "certificate"),
                                                    ("server-key.pem", "key_file", "private key")])  # fmt: skip
 def test_a_file_with_something_else_in_it_is_refused(pki: Pki, name: str, key: str, what: str) -> None:
-    (pki.folder / name).write_text("no PEM\n")
-    assert problems(pki.settings()) == (f"tls.internal_rpc.{key} {pki.folder}/{name}: holds no {what} in PEM",)
+    (pki.directory / name).write_text("no PEM\n")
+    assert problems(pki.settings()) == (f"tls.internal_rpc.{key} {pki.directory}/{name}: holds no {what} in PEM",)
 
 
 def test_a_key_with_a_password_is_refused(pki: Pki) -> None:
-    path = pki.folder / "server-key.pem"
+    path = pki.directory / "server-key.pem"
     key = load_pem_private_key(path.read_bytes(), None)
     path.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret")))
     assert problems(pki.settings()) == (f"tls.internal_rpc.key_file {path}: is encrypted; keys with a password are not supported",)
 
 
 def test_a_ca_whose_key_cannot_sign_has_issued_nothing(pki):
-    real, leaf = (x509.load_pem_x509_certificate(file.read_bytes()) for file in (pki.ca_file, pki.folder / "server.pem"))
+    real, leaf = (x509.load_pem_x509_certificate(file.read_bytes()) for file in (pki.ca_file, pki.directory / "server.pem"))
     public_key = X25519PrivateKey.generate().public_key()
     builder = x509.CertificateBuilder(real.issuer, real.subject, public_key, 1, real.not_valid_before_utc, real.not_valid_after_utc)
     odd = builder.sign(load_pem_private_key(pki.authority.key, None), SHA256())
@@ -132,19 +132,19 @@ def test_a_changed_library_is_not_an_untrusted_certificate(pki):
         has_issued(x509.load_pem_x509_certificate(pki.ca_file.read_bytes()), changed)
 
 
-def test_a_folder_of_authorities_counts_whole(pki: Pki, stranger: Pki) -> None:
-    folder = pki.folder / "authorities"
-    folder.mkdir()
-    shutil.copy(stranger.ca_file, folder / "a.pem")
-    shutil.copy(pki.ca_file, folder / "b.pem")
-    settings = msgspec.structs.replace(pki.settings(), ca_file="", ca_path=str(folder))
+def test_a_directory_of_authorities_counts_whole(pki: Pki, stranger: Pki) -> None:
+    directory = pki.directory / "authorities"
+    directory.mkdir()
+    shutil.copy(stranger.ca_file, directory / "a.pem")
+    shutil.copy(pki.ca_file, directory / "b.pem")
+    settings = msgspec.structs.replace(pki.settings(), ca_file="", ca_path=str(directory))
     assert read_material("tls.internal_rpc", settings, utc_now()).authorities.count(b"BEGIN") == 2
 
 
-def test_an_empty_folder_of_authorities_is_refused(pki: Pki) -> None:
-    (pki.folder / "none").mkdir()
-    settings = msgspec.structs.replace(pki.settings(), ca_file="", ca_path=str(pki.folder / "none"))
-    assert problems(settings) == (f"tls.internal_rpc.ca_path {pki.folder}/none: the directory contains no file",)
+def test_an_empty_directory_of_authorities_is_refused(pki: Pki) -> None:
+    (pki.directory / "none").mkdir()
+    settings = msgspec.structs.replace(pki.settings(), ca_file="", ca_path=str(pki.directory / "none"))
+    assert problems(settings) == (f"tls.internal_rpc.ca_path {pki.directory}/none: the directory contains no file",)
 
 
 def test_a_reload_that_fails_changes_nothing(pki: Pki) -> None:
@@ -153,7 +153,7 @@ def test_a_reload_that_fails_changes_nothing(pki: Pki) -> None:
     certificates.when_changed.append(lambda: told.append(None))
     before = [each.material for each in certificates.all]
     pki.make()
-    (pki.folder / "server-key.pem").write_text("half written")
+    (pki.directory / "server-key.pem").write_text("half written")
     with pytest.raises(ConfigError):
         certificates.prepare()()
     assert [each.material for each in certificates.all] == before
@@ -178,16 +178,16 @@ def test_a_certificate_that_ends_soon_has_a_note(pki: Pki) -> None:
 
 @pytest.mark.parametrize("verify_incoming", [True, False])
 def test_a_certificate_only_for_servers_is_named_if_agents_ask_for_certificates(verify_incoming: bool, pki: Pki) -> None:
-    (pki.folder / "ca-key.pem").write_bytes(pki.authority.key)
-    for_servers_only(pki.folder / "server.pem", pki.folder / "ca-key.pem")
+    (pki.directory / "ca-key.pem").write_bytes(pki.authority.key)
+    for_servers_only(pki.directory / "server.pem", pki.directory / "ca-key.pem")
     notes = Certificates("tls.internal_rpc", pki.settings(verify_incoming=verify_incoming)).notes
     assert ["clientAuth" in event and "verify_incoming = false" in fields["advice"] for event, fields in notes] == [True] * verify_incoming
 
 
 @pytest.mark.filterwarnings("error")
 def test_an_old_authority_with_the_serial_number_0_causes_no_warning_of_python(pki: Pki, stranger: Pki) -> None:
-    (stranger.folder / "ca-key.pem").write_bytes(stranger.authority.key)
-    for_servers_only(stranger.ca_file, stranger.folder / "ca-key.pem")  # now its serial number is 1
+    (stranger.directory / "ca-key.pem").write_bytes(stranger.authority.key)
+    for_servers_only(stranger.ca_file, stranger.directory / "ca-key.pem")  # now its serial number is 1
     data = ssl.PEM_cert_to_DER_cert(stranger.ca_file.read_text())
     version = bytes.fromhex("a003020102")
     old = ssl.DER_cert_to_PEM_cert(data.replace(version + b"\x02\x01\x01", version + b"\x02\x01\x00"))

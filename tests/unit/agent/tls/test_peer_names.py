@@ -31,11 +31,11 @@ def certificate(*names: str) -> KeyPair:
 class Node:
     """A process of a client agent in ``dc1``."""
 
-    def __init__(self, folder: Path, *, verify_incoming: bool = True, verify_server_hostname: bool = True) -> None:
-        self._folder = folder
-        (folder / "ca").write_bytes(AUTHORITY.certificate)
+    def __init__(self, directory: Path, *, verify_incoming: bool = True, verify_server_hostname: bool = True) -> None:
+        self._directory = directory
+        (directory / "ca").write_bytes(AUTHORITY.certificate)
         self.own = self.renew()
-        files = {"ca_file": f"{folder}/ca", "cert_file": f"{folder}/cert", "key_file": f"{folder}/key", "ca_path": ""}
+        files = {"ca_file": f"{directory}/ca", "cert_file": f"{directory}/cert", "key_file": f"{directory}/key", "ca_path": ""}
         usual: dict[str, Any] = {"tls_min_version": "TLSv1_2", "verify_incoming": verify_incoming}
         off = TlsSettings(**dict.fromkeys(files, ""), **usual)
         own = TlsSettings(**files, **usual, verify_server_hostname=verify_server_hostname)
@@ -44,8 +44,8 @@ class Node:
 
     def renew(self) -> KeyPair:
         made = certificate("client.dc1.consul")
-        (self._folder / "cert").write_bytes(made.certificate + AUTHORITY.certificate)
-        (self._folder / "key").write_bytes(made.key)
+        (self._directory / "cert").write_bytes(made.certificate + AUTHORITY.certificate)
+        (self._directory / "key").write_bytes(made.key)
         return made
 
     async def takes(self, caller: KeyPair) -> str:

@@ -17,18 +17,18 @@ KEY, RECIPIENT = new_key()
 class Server:
     """Its clock stands until a test moves it."""
 
-    def __init__(self, world, folder: Path) -> None:
-        self.now, self.folder, self.parts = 1_800_000_000, folder / "backups", world.role._parts
+    def __init__(self, world, directory: Path) -> None:
+        self.now, self.directory, self.parts = 1_800_000_000, directory / "backups", world.role._parts
         self.restart()
 
     def restart(self, keep: int = 2, **more) -> None:
-        self.schedule = BackupSchedule(self.parts, str(self.folder), HOUR, keep, lambda: self.now, **more)
+        self.schedule = BackupSchedule(self.parts, str(self.directory), HOUR, keep, lambda: self.now, **more)
 
     async def after(self, seconds: int) -> list[str]:
         self.now += seconds
         if self.schedule.is_due():
             await self.schedule.attempt()
-        return sorted(os.listdir(self.folder))
+        return sorted(os.listdir(self.directory))
 
 
 async def restored(world, file: bytes) -> None:

@@ -26,8 +26,8 @@ from .scheduled import HOUR, KEY, RECIPIENT, Server, damage
 
 
 class SecureServer(Server):
-    def __init__(self, catalog, folder):
-        super().__init__(catalog, folder)
+    def __init__(self, catalog, directory):
+        super().__init__(catalog, directory)
         self.world, self.secrets = catalog, SecretsClient(catalog.channel)
 
     async def verdict(self):
@@ -36,7 +36,7 @@ class SecureServer(Server):
 
     def newest(self):
         """The secrets and the accessor IDs in the file with the latest time."""
-        path = max(self.folder.iterdir(), key=lambda each: each.name.rpartition("-")[2])
+        path = max(self.directory.iterdir(), key=lambda each: each.name.rpartition("-")[2])
         parts, reader = [path.read_bytes()], SnapshotReader()
         records = list(reader.read(unseal(parts, private_keys(KEY)) if path.suffix == ".age" else parts))
         return reader.meta.heritage, {each.accessor_id for each in records if isinstance(each, Token)}
@@ -114,7 +114,7 @@ async def test_a_change_during_a_save_causes_another(server, monkeypatch):
 
 @pytest.mark.ci
 async def test_the_file_with_a_change_comes_after_that_of_a_server_whose_clock_is_ahead(server):
-    ahead = SecureServer(server.world, server.folder.parent)
+    ahead = SecureServer(server.world, server.directory.parent)
     ahead.now, ahead.parts = server.now + 600, replace(server.parts, identity=replace(IDENTITY, name="ahead"))
     ahead.restart()
     await ahead.after(0)
@@ -176,7 +176,7 @@ async def test_a_failed_save_names_the_key_of_the_file_that_exists(server, monke
     await server.after(1)
     verdict = await server.verdict()
     assert (verdict.state, f"It is sealed to {RECIPIENT}." in verdict.text) == ("warning", True)
-    assert len(os.listdir(server.folder)) == 2
+    assert len(os.listdir(server.directory)) == 2
 
 
 async def test_the_backup_key_is_not_changed_against_the_setting_of_a_server(server):

@@ -22,7 +22,7 @@ async def run_job(server: Server, times: int = 5) -> list[str]:
     taken = []
     for _ in range(times):
         for name in await server.after(5):
-            (server.folder / name).rename(server.folder.parent / name)
+            (server.directory / name).rename(server.directory.parent / name)
             taken.append(name)
         await server.schedule.look()
     return taken
@@ -40,7 +40,7 @@ async def test_each_interval_has_one_backup_and_at_most_one_replacement(server):
 async def test_the_limit_also_holds_if_the_job_takes_the_directory(server):
     for is_replaced in (True, False):
         await server.after(5)
-        shutil.rmtree(server.folder)
+        shutil.rmtree(server.directory)
         await server.schedule.look()
         assert server.schedule.is_due() == is_replaced
     assert server.schedule.report.last_s == server.now
@@ -49,13 +49,13 @@ async def test_the_limit_also_holds_if_the_job_takes_the_directory(server):
 async def test_a_truncated_replacement_is_still_replaced(server):
     await run_job(server, times=1)
     (replacement,) = await server.after(5)
-    os.truncate(server.folder / replacement, 10)
+    os.truncate(server.directory / replacement, 10)
     await server.schedule.look()
     assert (await server.after(5))[-1] > replacement
 
 
 async def test_an_unmount_is_still_noticed_after_the_replacement_was_moved(server, monkeypatch):
-    mounted = {str(server.folder.resolve())}
+    mounted = {str(server.directory.resolve())}
     monkeypatch.setattr(os.path, "ismount", lambda path: str(path) in mounted | {"/"})
     await run_job(server)
     mounted.clear()

@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from rostra.catalog.backup import schedule
-from rostra.catalog.backup.destinations import FolderDestination, is_gone
+from rostra.catalog.backup.destinations import DirectoryDestination, is_gone
 from rostra.catalog.backup.lost_cluster import Past, lost_backup
 from rostra.common.backup.places import Stored
 from rostra.common.backup.schedule import OUTDATED
@@ -90,7 +90,7 @@ async def test_the_trouble_outlasts_backups_and_restarts_and_ends_with_the_resto
         assert lost in told()
         assert {lost, note(NEW)} < set(files)
         restart(server, keep=1)
-    await restored(near, (server.folder / lost).read_bytes())
+    await restored(near, (server.directory / lost).read_bytes())
     assert note(NEW) not in await server.after(1)
     assert not told()
 
@@ -98,7 +98,7 @@ async def test_the_trouble_outlasts_backups_and_restarts_and_ends_with_the_resto
 async def test_deleting_the_note_says_for_good_that_the_new_cluster_is_meant(server):
     await lose(server)
     await server.after(1)
-    (server.folder / note(NEW)).unlink()
+    (server.directory / note(NEW)).unlink()
     await server.schedule.look()
     assert not told()
     restart(server)
@@ -108,7 +108,7 @@ async def test_deleting_the_note_says_for_good_that_the_new_cluster_is_meant(ser
 
 async def test_a_cluster_that_shares_its_place_already_stays_well(server):
     await server.after(0)
-    (server.folder / backup(OLD, 1)).touch()
+    (server.directory / backup(OLD, 1)).touch()
     restart(server)
     assert len(await server.after(1)) == 2
     assert not told()
@@ -118,17 +118,17 @@ async def test_a_cluster_that_shares_its_place_already_stays_well(server):
 async def test_a_place_that_fails_at_first_hides_no_lost_cluster(server, monkeypatch, method):
     lost = await lose(server)
     with monkeypatch.context() as patch:
-        patch.setattr(FolderDestination, method, refuse)
+        patch.setattr(DirectoryDestination, method, refuse)
         assert len(await server.after(1)) == 2
     await server.schedule.look()
     assert lost in told()
-    assert (server.folder / note(NEW)).exists()
+    assert (server.directory / note(NEW)).exists()
 
 
 async def test_a_place_that_is_mounted_late_shows_the_lost_cluster(server):
     (own,) = await server.after(0)
     await server.schedule.look()
-    (server.folder / own).rename(server.folder / backup(LOST, 1))
+    (server.directory / own).rename(server.directory / backup(LOST, 1))
     await server.schedule.look()
     assert backup(LOST, 1) in told()
 
@@ -144,7 +144,7 @@ async def test_a_newest_backup_that_is_gone_is_saved_again(server, harm, restart
         await server.after(1)
     await server.schedule.look()
     assert not server.schedule.is_due()
-    harm(server.folder / newest)
+    harm(server.directory / newest)
     await server.schedule.look()
     assert server.schedule.report.mark == OUTDATED
     assert (await server.after(1))[-1] > newest
@@ -152,16 +152,16 @@ async def test_a_newest_backup_that_is_gone_is_saved_again(server, harm, restart
 
 
 async def test_nothing_is_saved_beneath_a_file_system_that_was_unmounted(server, monkeypatch, tmp_path):
-    mounted = {str(server.folder.resolve())}
+    mounted = {str(server.directory.resolve())}
     monkeypatch.setattr(os.path, "ismount", lambda path: str(path) in mounted | {"/"})
     await server.after(0)
-    server.folder.rename(tmp_path / "away")
-    server.folder.mkdir()
+    server.directory.rename(tmp_path / "away")
+    server.directory.mkdir()
     point = mounted.pop()
     await server.schedule.look()
     assert await server.after(1) == []
     assert (server.schedule.report.is_failing, server.schedule.report.last_s) == (True, None)
-    (tmp_path / "away").replace(server.folder)
+    (tmp_path / "away").replace(server.directory)
     mounted.add(point)
     await server.after(1)
     assert (server.schedule.report.is_failing, server.schedule.report.last_s) == (False, server.now)
@@ -169,7 +169,7 @@ async def test_nothing_is_saved_beneath_a_file_system_that_was_unmounted(server,
 
 async def test_a_server_without_the_right_to_list_saves_only_once_more(server, monkeypatch):
     await server.after(0)
-    monkeypatch.setattr(FolderDestination, "files", refuse)
+    monkeypatch.setattr(DirectoryDestination, "files", refuse)
     for _ in range(3):
         await server.schedule.look()
         assert len(await server.after(1)) == 2
@@ -182,7 +182,7 @@ async def test_a_place_that_hangs_is_failing(server, monkeypatch):
     shown, show = asyncio.Event(), server.schedule._show
     monkeypatch.setattr(server.schedule, "_show", lambda report: (show(report), shown.set()))
     monkeypatch.setattr(schedule, "SILENT_S", 0)
-    monkeypatch.setattr(FolderDestination, "files", lambda *_: answers.wait() and [])
+    monkeypatch.setattr(DirectoryDestination, "files", lambda *_: answers.wait() and [])
     look = asyncio.create_task(server.schedule.look())
     try:
         async with asyncio.timeout(60):

@@ -1,4 +1,4 @@
-"""Scheduled backups into a folder."""
+"""Scheduled backups into a directory."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def shown_time():
 
 async def test_the_schedule_goes_on_after_restarts_and_keeps_the_newest(server):
     (first,) = await server.after(0)
-    list(SnapshotReader().read([(server.folder / first).read_bytes()]))
-    assert (server.folder / first).stat().st_mode & 0o777 == 0o600
+    list(SnapshotReader().read([(server.directory / first).read_bytes()]))
+    assert (server.directory / first).stat().st_mode & 0o777 == 0o600
     server.restart()
     assert await server.after(HOUR - 1) == [first]
     assert server.schedule.report.last_s == shown_time() == server.now - HOUR + 1
@@ -53,7 +53,7 @@ async def test_only_own_files_of_this_cluster_are_deleted(server):
     (own,) = await server.after(0)
     others = {f"{own}.kept", own.replace("Z.snap", ".snap"), own.replace("-2027", "-2-2026"), "friday.snap"}
     for name in others:
-        (server.folder / name).touch()
+        (server.directory / name).touch()
     server.parts.driver.cluster_id = "another"
     for _ in range(3):
         await server.after(HOUR)
@@ -103,7 +103,7 @@ async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_on
     server.restart(keep=1)
     (name,) = await server.after(HOUR)
     reader = SnapshotReader()
-    list(reader.read(unseal([(server.folder / name).read_bytes()], private_keys(KEY))))
+    list(reader.read(unseal([(server.directory / name).read_bytes()], private_keys(KEY))))
     assert name.endswith("Z.snap.age")
     assert reader.meta.heritage == server.parts.heritage()
 
@@ -122,14 +122,14 @@ async def test_a_new_setting_makes_a_backup_at_once(server):
     for text, seal_to in (new_key(), (KEY, RECIPIENT), ("", "off")):
         server.parts = replace(server.parts, seal_to=seal_to)
         server.restart()
-        parts = [(server.folder / (await server.after(0))[-1]).read_bytes()]
+        parts = [(server.directory / (await server.after(0))[-1]).read_bytes()]
         list(SnapshotReader().read(unseal(parts, private_keys(text)) if text else parts))
         assert server.schedule.report.sealed_to == (seal_to if text else "")
 
 
 async def test_a_restore_makes_a_backup_at_once(server, near):
     (first,) = await server.after(0)
-    await restored(near, (server.folder / first).read_bytes())
+    await restored(near, (server.directory / first).read_bytes())
     assert len(await server.after(1)) == 2
     assert not server.schedule.is_due()
 
@@ -165,10 +165,10 @@ async def test_a_lower_keep_frees_room_while_backups_fail(server, monkeypatch):
 
 
 def disk_with_room(patch, server, room: int) -> None:
-    """The files in the folder may have so many bytes together."""
+    """The files in the directory may have so many bytes together."""
 
     def status(_):
-        free = room - sum(each.stat().st_size for each in server.folder.iterdir())
+        free = room - sum(each.stat().st_size for each in server.directory.iterdir())
         return os.statvfs_result((1, 1, 10**9, 0, free, 0, 0, 0, 0, 255))
 
     patch.setattr(os, "fstatvfs", status)
@@ -178,7 +178,7 @@ async def test_the_oldest_make_room_unless_that_would_not_help(server, monkeypat
     server.restart(keep=24)
     for _ in range(4):
         before = await server.after(HOUR)
-    size = (server.folder / before[0]).stat().st_size
+    size = (server.directory / before[0]).stat().st_size
     disk_with_room(monkeypatch, server, 300_000_000 + int(2.5 * size))  # a new backup needs its size twice
     assert await server.after(HOUR) == before
     assert server.schedule.report.is_failing
@@ -189,7 +189,7 @@ async def test_the_oldest_make_room_unless_that_would_not_help(server, monkeypat
 
 @pytest.mark.parametrize("is_elsewhere", [False, True])
 async def test_room_is_left_only_on_the_disk_of_the_log(server, monkeypatch, is_elsewhere):
-    server.restart(data_dir=Path("/proc") if is_elsewhere else server.folder.parent)
+    server.restart(data_dir=Path("/proc") if is_elsewhere else server.directory.parent)
     disk_with_room(monkeypatch, server, 1_000_000)
     assert len(await server.after(0)) == is_elsewhere
 

@@ -51,7 +51,7 @@ LOST = 60_000
         ([server("3", MemberStatus.LEFT), server("3", MemberStatus.FAILED, "10.0.0.9")], "10.0.0.3"),
     ],
 )
-def test_a_server_that_runs_on_a_copy_of_anothers_folder_is_not_followed(others: list[Member], where: str | None) -> None:
+def test_a_server_that_runs_on_a_copy_of_anothers_directory_is_not_followed(others: list[Member], where: str | None) -> None:
     found = servers_by_id([server("1"), *others], Configuration(7, "cluster", THREE, leader_id="1"))
     assert (found["3"].address if "3" in found else None) == where
 

@@ -41,11 +41,11 @@ def released_level(commit):
 
 @pytest.fixture(scope="module")
 def released_files(commit, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("contract")
-    subprocess.run(["tar", "-x"], input=git("archive", commit, "proto/rostra/v1/*.proto"), cwd=folder, check=True)
+    directory = tmp_path_factory.mktemp("contract")
+    subprocess.run(["tar", "-x"], input=git("archive", commit, "proto/rostra/v1/*.proto"), cwd=directory, check=True)
     compiler = [sys.executable, "-m", "grpc_tools.protoc", "-Iproto", "--include_imports", "--descriptor_set_out=files"]
-    subprocess.run([*compiler, command_pb2.DESCRIPTOR.name], cwd=folder, check=True)
-    return FileDescriptorSet.FromString(Path(folder, "files").read_bytes())
+    subprocess.run([*compiler, command_pb2.DESCRIPTOR.name], cwd=directory, check=True)
+    return FileDescriptorSet.FromString(Path(directory, "files").read_bytes())
 
 
 def pool_of(files):

@@ -81,7 +81,7 @@ def test_a_prefix_with_keys_is_spared_among_random_names(monkeypatch):
 @pytest.mark.parametrize("seed", range(3))
 def test_an_index_hides_no_change_never_falls_and_is_the_same_in_views_and_after_a_snapshot(seed):
     rng, book, other = random.Random(seed), Book(), Book()
-    names = [f"{folder}/{number}" for folder in ("a", "ab", "b/c") for number in range(14)]
+    names = [f"{directory}/{number}" for directory in ("a", "ab", "b/c") for number in range(14)]
     topics = [make(name.encode()) for name in (*names[::5], "a/", "a/none") for make in (key_topic, keys_topic)]
     topics += [key_names_topic(b"b/c/1", b"/"), *(Topic(TopicKind.NODE, name) for name in (*names[::5], "a/none"))]
     publications = Publications(book.state)

@@ -119,13 +119,13 @@ def test_on_a_terminal_the_whole_store_is_deleted_only_after_a_yes(agent: FakeAg
 
 
 @pytest.mark.ci
-def test_on_a_terminal_a_prefix_that_is_more_than_the_folder_is_asked_about(agent: FakeAgent) -> None:
+def test_on_a_terminal_a_prefix_that_is_more_than_the_directory_is_asked_about(agent: FakeAgent) -> None:
     agent.answers.update({"GET /v1/kv/web": ["web", "web/", "website", "webs/"], "DELETE /v1/kv/web": True, "DELETE /v1/kv/web/": True})
     code, shown = on_terminal(agent, "n\n", "kv", "delete", "-recurse", "web")
     assert (code, deleted(agent)) == (exits.FAILED, [])
     assert "This also deletes website and 1 more: " in shown
     assert on_terminal(agent, "", "kv", "delete", "-recurse", "web/")[0] == exits.OK
-    agent.answers["GET /v1/kv/web"] = ["webs", "website"]  # there is no folder of that name: the prefix is meant
+    agent.answers["GET /v1/kv/web"] = ["webs", "website"]  # there is no directory of that name: the prefix is meant
     assert on_terminal(agent, "", "kv", "delete", "-recurse", "web")[0] == exits.OK
     assert deleted(agent) == ["/v1/kv/web/", "/v1/kv/web"]
 
@@ -230,7 +230,7 @@ def test_base64_may_be_wrapped_but_plain_text_is_refused(rostra, agent, data, va
 
 
 @pytest.mark.parametrize("prefix", ["sub/dir/", "sub/dir", "/sub/dir/"])
-def test_an_import_goes_into_the_folder_of_prefix(rostra: Rostra, agent: FakeAgent, prefix: str) -> None:
+def test_an_import_goes_into_the_directory_of_prefix(rostra: Rostra, agent: FakeAgent, prefix: str) -> None:
     agent.answers["PUT /v1/txn"] = {"Results": [], "Errors": None}
     assert rostra("kv", "import", f"-prefix={prefix}", '[{"key": "a"}, {"key": "b/"}]').code == exits.OK
     assert written(agent) == [("sub/dir/a", 0, ""), ("sub/dir/b/", 0, "")]

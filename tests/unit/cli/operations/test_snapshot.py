@@ -122,7 +122,7 @@ def test_inspect_names_what_a_restore_skips_and_groups_the_keys(rostra: Rostra, 
     assert (found["StatsKV"], found["Findings"][0]["Name"]) == ([{"Name": "a", "Count": 2, "Sum": 164}], "a => b")
 
 
-def test_inspect_reads_the_state_in_the_data_folder_of_a_consul_server(rostra: Rostra, file: Path, tmp_path: Path) -> None:
+def test_inspect_reads_the_state_in_the_data_directory_of_a_consul_server(rostra: Rostra, file: Path, tmp_path: Path) -> None:
     file.write_bytes(consuls_file((0, NODE)))
     with tarfile.open(file) as archive:
         for name in ("meta.json", "state.bin"):

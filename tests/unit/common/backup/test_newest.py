@@ -12,7 +12,7 @@ import pytest
 from msgspec import UNSET
 
 from rostra.common.backup.archive import ArchiveReader
-from rostra.common.backup.places import Bucket, Folder
+from rostra.common.backup.places import Bucket, Directory
 from rostra.common.backup.schedule import file_name
 from rostra.common.backup.seal import new_key
 from rostra.common.backup.sources import KEY_VARIABLE, Keys, list_backups, open_backup, open_stored
@@ -176,8 +176,8 @@ def test_of_many_scheduled_files_only_the_last_of_each_server_is_opened(place, m
     for hour in range(1, 1000):
         (place.path / file_name(f"dc1-{A[:8]}-s{hour % 2}-", START_S - 3600 * hour, is_sealed=True)).touch()
     last = [place.save(A, index, index, server=f"s{index}") for index in (0, 1)]
-    opened, start_of = [], Folder.start_of
-    monkeypatch.setattr(Folder, "start_of", lambda folder, file: opened.append(file) or start_of(folder, file))
+    opened, start_of = [], Directory.start_of
+    monkeypatch.setattr(Directory, "start_of", lambda directory, file: opened.append(file) or start_of(directory, file))
     assert (place.chosen(), len(list_backups(str(place.path))), len(opened)) == ((last[1],), 1001, 2)
 
 

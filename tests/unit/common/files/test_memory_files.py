@@ -17,7 +17,7 @@ def refuse(name: str) -> int:
 
 
 @pytest.mark.parametrize("lacks", ["nothing", "function", "system call", "shared memory"])
-def test_the_file_is_readable_and_in_no_folder(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, lacks: str) -> None:
+def test_the_file_is_readable_and_in_no_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, lacks: str) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setattr(memory_files, "IN_MEMORY", str(tmp_path / "missing" if lacks == "shared memory" else tmp_path))
     if lacks == "system call":

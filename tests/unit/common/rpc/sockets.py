@@ -14,11 +14,11 @@ from rostra.common.rpc.handlers import Handlers
 
 
 @contextlib.asynccontextmanager
-async def channel_to(handlers: Handlers, folder: Path) -> AsyncIterator[aio.Channel]:
-    door = Door("door", [f"unix:{folder}/d.sock"], handlers, {})
+async def channel_to(handlers: Handlers, directory: Path) -> AsyncIterator[aio.Channel]:
+    door = Door("door", [f"unix:{directory}/d.sock"], handlers, {})
     await door.start()
     try:
-        async with connect(f"unix:{folder}/d.sock") as channel:
+        async with connect(f"unix:{directory}/d.sock") as channel:
             yield channel
     finally:
         await door.stop()

@@ -75,13 +75,13 @@ class Catalog(sessions_pb2_grpc.SessionServiceServicer, keys_pb2_grpc.KeyValueSe
 
 
 class World:
-    def __init__(self, folder: Path, *, has_batches: bool) -> None:
+    def __init__(self, directory: Path, *, has_batches: bool) -> None:
         self.catalog, self.rates, handlers = Catalog(), Rates(lambda: 0.0), Handlers()
         handlers.add(sessions_pb2_grpc.add_SessionServiceServicer_to_server, self.catalog)
         handlers.add(keys_pb2_grpc.add_KeyValueServiceServicer_to_server, self.catalog)
         self.handlers = with_batches(with_rates(handlers, self.rates, for_clients=False), handlers.services if has_batches else ())
-        self.door = Door("test", [f"unix:{folder}/s"], self.handlers, {})
-        self.channel, self.batches = connect(f"unix:{folder}/s"), Batches()
+        self.door = Door("test", [f"unix:{directory}/s"], self.handlers, {})
+        self.channel, self.batches = connect(f"unix:{directory}/s"), Batches()
         server = OneServer(self.channel, self.batches)
         self.sessions, self.keys = SessionClient(server), KeyValueClient(server)
 
@@ -97,8 +97,8 @@ class World:
 
 
 @asynccontextmanager
-async def running(folder: Path, *, has_batches: bool = True) -> AsyncIterator[World]:
-    world = World(folder, has_batches=has_batches)
+async def running(directory: Path, *, has_batches: bool = True) -> AsyncIterator[World]:
+    world = World(directory, has_batches=has_batches)
     await world.door.start()
     try:
         yield world

@@ -162,16 +162,16 @@ async def world(request: pytest.FixtureRequest, tmp_path: Any) -> AsyncIterator[
         await door.stop()
 
 
-def mutual_tls(folder: Path) -> ProcessCertificates:
+def mutual_tls(directory: Path) -> ProcessCertificates:
     """Certificates with which both ends of a channel trust each other."""
     authority = make_authority(utc_now(), 40)
     pair = make_certificate(authority, "server", utc_now(), 40, ["server.dc1.consul"])
     files = {"ca.pem": authority.certificate, "cert.pem": pair.certificate, "key.pem": pair.key}
     for name, data in files.items():
-        (folder / name).touch(0o600)
-        (folder / name).write_bytes(data)
+        (directory / name).touch(0o600)
+        (directory / name).write_bytes(data)
     nothing = {"ca_file": "", "ca_path": "", "cert_file": "", "key_file": "", "tls_min_version": "tlsv1_2", "verify_incoming": True}
-    paths = {f"{name}_file": str(folder / f"{name}.pem") for name in ("ca", "cert", "key")}
+    paths = {f"{name}_file": str(directory / f"{name}.pem") for name in ("ca", "cert", "key")}
     settings = {"https": nothing, "grpc": nothing, "internal_rpc": {**nothing, **paths}}
     return ProcessCertificates(msgspec.convert(settings, Tls))
 

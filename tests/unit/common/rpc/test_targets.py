@@ -33,16 +33,16 @@ async def status(channel: aio.Channel) -> int:
 
 
 @pytest.mark.parametrize("name", ["a#b", "a?b", "a,b", "a%20b", "a b", "größe%", "a%2Cb,c#"])
-async def test_a_socket_may_be_in_a_folder_of_any_name(tmp_path: Path, name: str) -> None:
-    folder = tmp_path / name
-    folder.mkdir()
-    door = Door("role door", [f"unix:{folder}/gossip.sock"], Handlers(), {})
+async def test_a_socket_may_be_in_a_directory_of_any_name(tmp_path: Path, name: str) -> None:
+    directory = tmp_path / name
+    directory.mkdir()
+    door = Door("role door", [f"unix:{directory}/gossip.sock"], Handlers(), {})
     await door.start()
-    assert [each.name for each in folder.iterdir()] == ["gossip.sock"]
-    async with connect(f"unix:{folder}/gossip.sock") as channel:
+    assert [each.name for each in directory.iterdir()] == ["gossip.sock"]
+    async with connect(f"unix:{directory}/gossip.sock") as channel:
         assert await status(channel) == SERVING
     await door.stop()
-    assert not list(folder.iterdir())
+    assert not list(directory.iterdir())
 
 
 ON_ALL_OF_IPV4 = """

@@ -18,8 +18,8 @@ def write_files(path: Path, count: int, max_files: int) -> None:
             file.write(b"%d" % number)
 
 
-def contents(folder: Path) -> list[str]:
-    return [path.read_text() for path in sorted(folder.iterdir())]
+def contents(directory: Path) -> list[str]:
+    return [path.read_text() for path in sorted(directory.iterdir())]
 
 
 @pytest.mark.parametrize("max_files", [-1, 1])

@@ -353,7 +353,7 @@ async def test_a_leader_that_stops_is_replaced_at_once() -> None:
 @pytest.mark.ci
 @in_virtual_time
 async def test_a_second_process_of_a_node_ends_with_a_message() -> None:
-    """Its data folder was copied, and with it the node ID."""
+    """Its data directory was copied, and with it the node ID."""
     async with Cluster() as cluster:
         first = cluster.start("a")
         await cluster.leader()

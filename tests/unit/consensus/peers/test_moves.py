@@ -57,9 +57,9 @@ class Mute(raft_pb2_grpc.RaftServiceServicer, consensus_pb2_grpc.ConsensusServic
 
 
 @contextlib.asynccontextmanager
-async def world(folder: Path, at_old_address: str) -> AsyncIterator[tuple[Peers, Mute, Mute]]:
+async def world(directory: Path, at_old_address: str) -> AsyncIterator[tuple[Peers, Mute, Mute]]:
     """The configuration has the old address. The peer answers at the new one."""
-    old, new = Mute(at_old_address, f"unix:{folder}/old"), Mute(PEER.node_id, f"unix:{folder}/new")
+    old, new = Mute(at_old_address, f"unix:{directory}/old"), Mute(PEER.node_id, f"unix:{directory}/new")
     configuration = Configuration("cluster", (Member(PEER, Suffrage.VOTER, "a", old.address),))
     peers = Peers(identity("me"), AddressBook(lambda: configuration), lambda: OWN, PlainConnector(), random.Random(1))
     async with contextlib.AsyncExitStack() as stack, asyncio.timeout(60):

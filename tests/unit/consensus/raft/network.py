@@ -38,8 +38,8 @@ async def status_of(engine: Engine) -> Status:
 class Network:
     """Servers by store; ``cut`` ones hear and say nothing."""
 
-    def __init__(self, folder: Path, options: Options, limits: Limits) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, options: Options, limits: Limits) -> None:
+        self.directory = directory
         self.options = options
         self.limits = limits
         self.servers: dict[PeerId, Consensus] = {}
@@ -49,7 +49,7 @@ class Network:
         self.sent: list[Message] = []
 
     def parts(self, name: str) -> dict[str, Any]:
-        return {"store": DiskStore(self.folder / name / "raft"), "snapshots": FileSnapshots(self.folder / name / "snapshots")}
+        return {"store": DiskStore(self.directory / name / "raft"), "snapshots": FileSnapshots(self.directory / name / "snapshots")}
 
     def start(self, name: str) -> Consensus:
         server = Consensus(
@@ -125,10 +125,10 @@ class Link:
 
 
 @contextlib.asynccontextmanager
-async def cluster(folder: Path, limits: Limits | None = None) -> AsyncIterator[tuple[Network, list[Consensus]]]:
+async def cluster(directory: Path, limits: Limits | None = None) -> AsyncIterator[tuple[Network, list[Consensus]]]:
     # A primary state machine is attached to none of them unless a test does it: leaders must not hand over for that.
     network = Network(
-        folder, Options(trailing_logs=5, max_delay_s=MAX_DELAY_S), limits or Limits(primary_grace_s=math.inf, snapshot_interval_s=0.05)
+        directory, Options(trailing_logs=5, max_delay_s=MAX_DELAY_S), limits or Limits(primary_grace_s=math.inf, snapshot_interval_s=0.05)
     )
     servers = [network.start(name) for name in ("n1", "n2", "n3")]
     first = servers[0].bootstrap(members=[Member(server.core.id, Suffrage.VOTER, server.core.id.node_id) for server in servers])

@@ -130,12 +130,12 @@ def shown(number: int, address: str, expect: int) -> GossipMember:
 
 @contextlib.asynccontextmanager
 async def serving(
-    folder: Path, number: int, members: list[GossipMember], address: str, expect: int, first_index: int = 1
+    directory: Path, number: int, members: list[GossipMember], address: str, expect: int, first_index: int = 1
 ) -> AsyncIterator[Shown]:
     """A consensus role on a door of its own."""
     identity = Identity(f"n{number}", f"n{number}", "dc1", "127.0.0.1", "127.0.0.1", server=True)
     settings = ConsensusSettings(
-        TIMING, folder / f"n{number}", expect=expect, first_index=first_index, server_address=address, primary_grace_s=600.0
+        TIMING, directory / f"n{number}", expect=expect, first_index=first_index, server_address=address, primary_grace_s=600.0
     )
     role = ConsensusRole(identity, settings, Gossip(members), PlainConnector(), random.Random(number))
     handlers = Handlers()
@@ -156,9 +156,9 @@ def free_addresses(count: int) -> list[str]:
     return [f"127.0.0.1:{free_port()}" for _ in range(count)]
 
 
-def store_of(folder: Path) -> str:
+def store_of(directory: Path) -> str:
     """The ID of a store that is made there, and left."""
-    store = DiskStore(folder)
+    store = DiskStore(directory)
     store_id = store.recover().store_id
     store.close()
     return store_id
@@ -225,13 +225,13 @@ def test_the_first_index_is_a_durable_part_of_the_promise(tmp_path: Path) -> Non
 async def test_a_proposer_that_dies_half_way_is_continued_with_what_was_promised(tmp_path: Path) -> None:
     addresses = free_addresses(3)
     members = [shown(number, address, 3) for number, address in enumerate(addresses, 1)]
-    folders = [tmp_path / f"n{number}" for number in (1, 2, 3)]
-    stores = [PeerId(folder.name, store_of(folder)) for folder in folders]
+    directories = [tmp_path / f"n{number}" for number in (1, 2, 3)]
+    stores = [PeerId(directory.name, store_of(directory)) for directory in directories]
     promised = Configuration("promised", tuple(Member(store, Suffrage.VOTER, store.node_id) for store in stores))
     consensus = Consensus(
-        node_id="n3", store=MemoryStore(stores[2].store_id), snapshots=FileSnapshots(folders[2] / SNAPSHOTS), timing=TIMING
+        node_id="n3", store=MemoryStore(stores[2].store_id), snapshots=FileSnapshots(directories[2] / SNAPSHOTS), timing=TIMING
     )
-    assert Promises(consensus, folders[2], 3).promise(promised, 3, 5000) == (None, "")
+    assert Promises(consensus, directories[2], 3).promise(promised, 3, 5000) == (None, "")
     async with (
         serving(tmp_path, 1, members, addresses[0], 3) as first,
         serving(tmp_path, 2, members, addresses[1], 3) as second,
@@ -283,14 +283,14 @@ async def test_promises_that_contradict_each_other_start_nothing_and_are_named(t
     caplog.set_level("INFO", "rostra.consensus")
     addresses = free_addresses(3)
     members = [shown(number, address, 3) for number, address in enumerate(addresses, 1)]
-    folders = [tmp_path / f"n{number}" for number in (1, 2, 3)]
-    stores = [PeerId(folder.name, store_of(folder)) for folder in folders]
+    directories = [tmp_path / f"n{number}" for number in (1, 2, 3)]
+    stores = [PeerId(directory.name, store_of(directory)) for directory in directories]
     for number, cluster_id in ((2, "one"), (3, "other")):
         consensus = Consensus(
             node_id=f"n{number}", store=MemoryStore(stores[number - 1].store_id), snapshots=MemorySnapshots(), timing=TIMING
         )
         promised = Configuration(cluster_id, tuple(Member(store, Suffrage.VOTER, store.node_id) for store in stores))
-        Promises(consensus, folders[number - 1], 3).promise(promised, 3)
+        Promises(consensus, directories[number - 1], 3).promise(promised, 3)
     async with (
         serving(tmp_path, 1, members, addresses[0], 3) as first,
         serving(tmp_path, 2, members, addresses[1], 3),

@@ -191,9 +191,9 @@ async def test_a_snapshot_follows_as_many_bytes_as_the_last_one_had(open_stores:
 # -- room on the disk ------------------------------------------------------------------------------------------------
 
 
-def used_bytes(folder: Path) -> int:
+def used_bytes(directory: Path) -> int:
     total = 0
-    for path in folder.rglob("*"):
+    for path in directory.rglob("*"):
         with contextlib.suppress(FileNotFoundError):
             total += path.stat().st_blocks * 512
     return total
@@ -222,8 +222,8 @@ async def test_a_server_gets_out_of_a_disk_that_its_log_has_filled(tmp_path: Pat
     assert check_here(tmp_path) >= 2
 
 
-def filled(folder: Path) -> DiskStore:
-    store = DiskStore(folder)
+def filled(directory: Path) -> DiskStore:
+    store = DiskStore(directory)
     store.perform([Write(1, entries=[entry(index, data=bytes(500_000)) for index in range(1, 61)])])
     store.perform([Write(2, entries=[entry(61)])])  # in the journal
     return store

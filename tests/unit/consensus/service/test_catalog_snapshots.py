@@ -35,12 +35,12 @@ THRESHOLD, TRAILING = 20, 5
 class Node1:
     """Consensus on a disk, a catalog on it, and no gossip."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         handlers = Handlers()
         channel = InProcessChannel(handlers)
         gossip = GossipClient(channel)
         settings = ConsensusSettings(
-            DEVELOPMENT_TIMING, folder, snapshot_threshold=THRESHOLD, snapshot_interval_s=0.05, trailing_logs=TRAILING
+            DEVELOPMENT_TIMING, directory, snapshot_threshold=THRESHOLD, snapshot_interval_s=0.05, trailing_logs=TRAILING
         )
         self.consensus = ConsensusRole(IDENTITY, settings, gossip, PlainConnector(), random.Random(1))
         self.catalog = CatalogRole(IDENTITY, ConsensusClient(channel, IDENTITY), gossip, CatalogSettings())
@@ -59,8 +59,8 @@ class Node1:
 
 
 @contextlib.asynccontextmanager
-async def running(folder: Path) -> AsyncIterator[Node1]:
-    node = Node1(folder)
+async def running(directory: Path) -> AsyncIterator[Node1]:
+    node = Node1(directory)
     await node.consensus.start()
     tasks = [asyncio.create_task(node.consensus.run()), asyncio.create_task(node.catalog.run())]
     try:

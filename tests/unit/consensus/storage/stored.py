@@ -22,9 +22,9 @@ class NoGossip:
         yield Settled()
 
 
-def role_on(folder: Path) -> ConsensusRole:
+def role_on(directory: Path) -> ConsensusRole:
     identity = Identity("n1", "n1", "dc1", "127.0.0.1", "127.0.0.1", server=True)
-    return ConsensusRole(identity, ConsensusSettings(DEVELOPMENT_TIMING, folder), NoGossip(), PlainConnector(), random.Random(1))
+    return ConsensusRole(identity, ConsensusSettings(DEVELOPMENT_TIMING, directory), NoGossip(), PlainConnector(), random.Random(1))
 
 
 def entry(index: int, term: int = 1, data: bytes = b"x", kind: EntryKind = EntryKind.COMMAND) -> Entry:

@@ -22,7 +22,7 @@ from .stored import role_on
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def directory(tmp_path: Path) -> Path:
     """A store of 500 entries, closed."""
     store = LmdbStore(tmp_path / "raft")
     store.perform([Write(1, HardState(1), entries=[Entry(index, 1, 2, 0, b"x" * 500) for index in range(1, 501)])])
@@ -36,70 +36,70 @@ def used(path: Path) -> bytes:
 
 
 @pytest.mark.ci
-def test_a_whole_store_passes_and_so_does_none(folder: Path, tmp_path: Path) -> None:
-    StoreCheck(folder).before_start()
+def test_a_whole_store_passes_and_so_does_none(directory: Path, tmp_path: Path) -> None:
+    StoreCheck(directory).before_start()
     StoreCheck(tmp_path / "nothing").before_start()
-    assert check.check_here(folder) == 500
+    assert check.check_here(directory) == 500
 
 
 @pytest.mark.ci
-def test_a_file_that_is_cut_short_is_found_before_it_is_read(folder: Path) -> None:
-    path = folder / LOG_FILE
+def test_a_file_that_is_cut_short_is_found_before_it_is_read(directory: Path) -> None:
+    path = directory / LOG_FILE
     os.truncate(path, len(used(path)) // 2)
     with pytest.raises(StorageDamaged, match="is cut short"):
-        StoreCheck(folder).before_start()
+        StoreCheck(directory).before_start()
 
 
 @pytest.mark.ci
-def test_a_flipped_bit_in_the_data_is_found(folder: Path) -> None:
-    path = folder / LOG_FILE
+def test_a_flipped_bit_in_the_data_is_found(directory: Path) -> None:
+    path = directory / LOG_FILE
     content = bytearray(path.read_bytes())
     for position in range(len(used(path)) // 2, len(used(path)) - 2000, 4096):
         content[position + 2000] ^= 1
     path.write_bytes(bytes(content))
     with pytest.raises(StorageDamaged):
-        StoreCheck(folder).before_start()
+        StoreCheck(directory).before_start()
 
 
 @pytest.mark.ci
-def test_rubbish_is_not_taken_for_a_store(folder: Path) -> None:
-    (folder / LOG_FILE).write_bytes(os.urandom(64 * 1024))
+def test_rubbish_is_not_taken_for_a_store(directory: Path) -> None:
+    (directory / LOG_FILE).write_bytes(os.urandom(64 * 1024))
     with pytest.raises(StorageDamaged):
-        StoreCheck(folder).before_start()
+        StoreCheck(directory).before_start()
 
 
-def test_a_child_that_a_signal_ended_is_explained(folder: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_child_that_a_signal_ended_is_explained(directory: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     dies = tmp_path / "python"
     dies.write_text(f"#!/bin/sh\nkill -{int(signal.SIGBUS)} $$\n")
     dies.chmod(0o700)
     monkeypatch.setattr(sys, "executable", str(dies))
     with pytest.raises(StorageDamaged, match="ended by SIGBUS"):
-        StoreCheck(folder).before_start()
+        StoreCheck(directory).before_start()
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_a_child_that_somebody_ended_has_found_nothing(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, number: signal.Signals, caplog: pytest.LogCaptureFixture
+    directory: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, number: signal.Signals, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The kernel does so for want of memory."""
     dies = tmp_path / "python"
     dies.write_text(f"#!/bin/sh\nkill -{int(number)} $$\n")
     dies.chmod(0o700)
     monkeypatch.setattr(sys, "executable", str(dies))
-    StoreCheck(folder).before_start()
+    StoreCheck(directory).before_start()
     (record,) = caplog.records
     assert vars(record)["reason"] == number.name
 
 
 async def test_a_server_goes_on_when_the_check_beside_it_is_killed(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    directory: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(check, "WALKED_FIRST_BYTES", 1000)
     waits = tmp_path / "python"
     waits.write_text(f"#!/bin/sh\necho {check.OPENED}\nexec sleep 60\n")
     waits.chmod(0o700)
     monkeypatch.setattr(sys, "executable", str(waits))
-    started = StoreCheck(folder)
+    started = StoreCheck(directory)
     started.before_start()
     assert started._child is not None
     assert os.getsid(started._child.pid) == started._child.pid, "Ctrl-C in the server's terminal does not reach it"
@@ -111,17 +111,17 @@ async def test_a_server_goes_on_when_the_check_beside_it_is_killed(
 @pytest.mark.ci
 @pytest.mark.parametrize("content", ["nothing", "zeros", "no tables"])
 def test_a_first_start_that_was_ended_before_it_wrote_is_no_damage(tmp_path: Path, content: str) -> None:
-    folder = tmp_path / "raft"
-    folder.mkdir()
+    directory = tmp_path / "raft"
+    directory.mkdir()
     if content == "nothing":
-        (folder / LOG_FILE).touch()
+        (directory / LOG_FILE).touch()
     elif content == "zeros":
-        (folder / LOG_FILE).write_bytes(bytes(8192))
+        (directory / LOG_FILE).write_bytes(bytes(8192))
     else:
-        lmdb.open(str(folder / LOG_FILE), subdir=False, max_dbs=4).close()
-    StoreCheck(folder).before_start()
-    LmdbStore(folder).close()
-    assert check.check_here(folder) == 0
+        lmdb.open(str(directory / LOG_FILE), subdir=False, max_dbs=4).close()
+    StoreCheck(directory).before_start()
+    LmdbStore(directory).close()
+    assert check.check_here(directory) == 0
 
 
 def test_a_first_start_that_created_only_empty_tables_is_no_damage(tmp_path: Path) -> None:
@@ -129,33 +129,33 @@ def test_a_first_start_that_created_only_empty_tables_is_no_damage(tmp_path: Pat
     assert check.check_here(tmp_path) == 0
 
 
-def flip_a_bit_of_an_entry(folder: Path) -> None:
-    path = folder / LOG_FILE
+def flip_a_bit_of_an_entry(directory: Path) -> None:
+    path = directory / LOG_FILE
     content = bytearray(path.read_bytes())
     content[content.index(b"x" * 400) + 100] ^= 1
     path.write_bytes(bytes(content))
 
 
 @pytest.mark.ci
-def test_the_role_does_not_open_a_damaged_store(folder: Path) -> None:
-    flip_a_bit_of_an_entry(folder)
+def test_the_role_does_not_open_a_damaged_store(directory: Path) -> None:
+    flip_a_bit_of_an_entry(directory)
     with pytest.raises(StorageDamaged, match=r"entry \d+ has a wrong checksum"):
-        role_on(folder)
+        role_on(directory)
 
 
 @pytest.mark.ci
 async def test_a_large_log_is_walked_while_the_server_runs_which_ends_at_what_is_found(
-    folder: Path, monkeypatch: pytest.MonkeyPatch
+    directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(check, "WALKED_FIRST_BYTES", 1000)
-    flip_a_bit_of_an_entry(folder)
+    flip_a_bit_of_an_entry(directory)
     with pytest.raises(ExceptionGroup) as failure:
-        await asyncio.wait_for(role_on(folder).run(), 60)
+        await asyncio.wait_for(role_on(directory).run(), 60)
     assert failure.group_contains(StorageDamaged, match=r"entry \d+ has a wrong checksum", depth=1)
 
 
-def test_entries_that_wait_to_be_deleted_behind_a_snapshot_are_not_missed(folder: Path) -> None:
-    store = LmdbStore(folder)
+def test_entries_that_wait_to_be_deleted_behind_a_snapshot_are_not_missed(directory: Path) -> None:
+    store = LmdbStore(directory)
     try:
         assert store.verify() == 500
         store.perform([Write(2, entries=[Entry(400, 2, 2, 0, b"")], compact_to=300)])

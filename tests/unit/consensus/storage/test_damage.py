@@ -1,4 +1,4 @@
-"""A server's folder after ``kill -9`` and some damage: the start is refused with the name of the file and the way out."""
+"""A server's directory after ``kill -9`` and some damage: the start is refused with the name of the file and the way out."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ BLOCK = 4096
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Iterator[Path]:
+def directory(tmp_path: Path) -> Iterator[Path]:
     """The entries after the tenth are only in the journal. ``earlier`` beside it is a journal from before the snapshot."""
     store, snapshots = DiskStore(tmp_path / "raft"), FileSnapshots(tmp_path / "raft" / SNAPSHOTS)
     snapshots.create(snapshot(9)).finish()
@@ -72,29 +72,29 @@ DAMAGE: dict[str, tuple[str, Callable[[Path], object]]] = {
 
 
 @pytest.mark.parametrize(("name", "damage"), DAMAGE.values(), ids=DAMAGE)
-def test_the_start_is_refused_with_the_file_and_the_way_out(folder: Path, name: str, damage: Callable[[Path], object]) -> None:
-    damage(folder / name)
+def test_the_start_is_refused_with_the_file_and_the_way_out(directory: Path, name: str, damage: Callable[[Path], object]) -> None:
+    damage(directory / name)
     with pytest.raises(StorageDamaged) as refused:
-        role_on(folder)
-    assert str(refused.value).startswith(str(folder / name))
-    assert f"Move the directory {folder} away" in str(refused.value)
+        role_on(directory)
+    assert str(refused.value).startswith(str(directory / name))
+    assert f"Move the directory {directory} away" in str(refused.value)
 
 
-def test_a_whole_journal_starts_without_a_word(folder: Path, caplog: pytest.LogCaptureFixture) -> None:
-    assert (DiskStore(folder).recover().last_index, caplog.records) == (WRITES, [])
+def test_a_whole_journal_starts_without_a_word(directory: Path, caplog: pytest.LogCaptureFixture) -> None:
+    assert (DiskStore(directory).recover().last_index, caplog.records) == (WRITES, [])
 
 
 @pytest.mark.parametrize("is_gone", [False, True])
 def test_a_bad_last_record_may_be_a_torn_write_and_gives_a_warning(
-    folder: Path, caplog: pytest.LogCaptureFixture, *, is_gone: bool
+    directory: Path, caplog: pytest.LogCaptureFixture, *, is_gone: bool
 ) -> None:
-    path = folder / JOURNAL_FILE
+    path = directory / JOURNAL_FILE
     content = path.read_bytes()
     if is_gone:
         zero(path, content.rindex(content[:8], 0, 100 * BLOCK), 100 * BLOCK)
     else:
         replace(b"<060><060>", b"<060><061>")(path)
-    assert DiskStore(folder).recover().last_index == WRITES - 1
+    assert DiskStore(directory).recover().last_index == WRITES - 1
     assert [(each.levelname, vars(each)["file"]) for each in caplog.records] == [("WARNING", path)]
 
 

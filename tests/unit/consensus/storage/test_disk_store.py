@@ -24,7 +24,7 @@ WRITES = 6
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Iterator[Path]:
+def directory(tmp_path: Path) -> Iterator[Path]:
     """Of a process that was killed after ``WRITES`` writes of one entry, all but the first in the journal."""
     store = DiskStore(tmp_path / "raft")
     for number in range(1, WRITES + 1):
@@ -39,44 +39,44 @@ def records(journal: bytes) -> list[int]:
     return [place for place in range(len(journal)) if journal.startswith(journal[:8], place)][: WRITES - 1]
 
 
-def test_a_start_finds_what_was_only_in_the_journal(folder: Path) -> None:
-    store = DiskStore(folder)
+def test_a_start_finds_what_was_only_in_the_journal(directory: Path) -> None:
+    store = DiskStore(directory)
     found = store.recover()
     assert (found.hard_state.term, found.last_index) == (WRITES, WRITES)
     assert store.entries(1, WRITES + 1) == entries(1, WRITES + 1)
 
 
-def test_a_server_starts_on_a_full_disk_and_then_refuses(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_server_starts_on_a_full_disk_and_then_refuses(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(LmdbStore, "free_bytes", lambda _: 1000)
-    store = DiskStore(folder)
+    store = DiskStore(directory)
     assert store.recover().last_index == WRITES
     with pytest.raises(StorageFull):
         store.perform([Write(1, entries=entries(7, 8))])
 
 
 @pytest.mark.ci
-def test_a_record_that_is_half_there_was_never_acknowledged(folder: Path) -> None:
-    journal = bytearray((folder / JOURNAL_FILE).read_bytes())
+def test_a_record_that_is_half_there_was_never_acknowledged(directory: Path) -> None:
+    journal = bytearray((directory / JOURNAL_FILE).read_bytes())
     last = records(journal)[-1]
     journal[last + 20 : last + 4096] = bytes(4096 - 20)
-    (folder / JOURNAL_FILE).write_bytes(journal)
-    assert DiskStore(folder).recover().last_index == WRITES - 1
+    (directory / JOURNAL_FILE).write_bytes(journal)
+    assert DiskStore(directory).recover().last_index == WRITES - 1
 
 
 @pytest.mark.ci
-def test_a_damaged_record_with_others_after_it_is_found(folder: Path) -> None:
-    journal = bytearray((folder / JOURNAL_FILE).read_bytes())
+def test_a_damaged_record_with_others_after_it_is_found(directory: Path) -> None:
+    journal = bytearray((directory / JOURNAL_FILE).read_bytes())
     journal[records(journal)[2] + 20] ^= 1
-    (folder / JOURNAL_FILE).write_bytes(journal)
+    (directory / JOURNAL_FILE).write_bytes(journal)
     with pytest.raises(StorageDamaged, match="journal: the record at byte"):
-        DiskStore(folder)
+        DiskStore(directory)
 
 
-def test_a_journal_whose_records_are_zeroed_is_damage(folder: Path) -> None:
-    with (folder / JOURNAL_FILE).open("r+b") as journal:
+def test_a_journal_whose_records_are_zeroed_is_damage(directory: Path) -> None:
+    with (directory / JOURNAL_FILE).open("r+b") as journal:
         journal.write(bytes(4096))
     with pytest.raises(StorageDamaged, match="the record at byte 0"):
-        DiskStore(folder)
+        DiskStore(directory)
 
 
 def test_a_damaged_record_before_a_good_one_is_found_without_a_seal(tmp_path: Path) -> None:
@@ -91,32 +91,32 @@ def test_a_damaged_record_before_a_good_one_is_found_without_a_seal(tmp_path: Pa
         list(read_records(path, 1000, 7, sealed_before=None))
 
 
-def test_a_journal_that_is_missing_or_cut_short_is_damage(folder: Path) -> None:
-    os.truncate(folder / JOURNAL_FILE, 3000)
+def test_a_journal_that_is_missing_or_cut_short_is_damage(directory: Path) -> None:
+    os.truncate(directory / JOURNAL_FILE, 3000)
     with pytest.raises(StorageDamaged, match="cut short: 3000 bytes of"):
-        DiskStore(folder)
-    (folder / JOURNAL_FILE).unlink()
+        DiskStore(directory)
+    (directory / JOURNAL_FILE).unlink()
     with pytest.raises(StorageDamaged, match="journal is missing"):
-        DiskStore(folder)
+        DiskStore(directory)
 
 
-def test_an_older_version_opens_the_folder_after_a_clean_stop_and_refuses_it_after_a_crash(folder: Path) -> None:
+def test_an_older_version_opens_the_directory_after_a_clean_stop_and_refuses_it_after_a_crash(directory: Path) -> None:
     with pytest.raises(Unsupported, match="format 2; this version of rostra reads format 1"):
-        LmdbStore(folder)
-    DiskStore(folder).close()
-    assert LmdbStore(folder).recover().last_index == WRITES
+        LmdbStore(directory)
+    DiskStore(directory).close()
+    assert LmdbStore(directory).recover().last_index == WRITES
 
 
-def test_another_size_of_the_journal_loses_nothing(folder: Path) -> None:
-    store = DiskStore(folder, journal_bytes=5000)
+def test_another_size_of_the_journal_loses_nothing(directory: Path) -> None:
+    store = DiskStore(directory, journal_bytes=5000)
     store.perform([Write(1, entries=entries(WRITES + 1, WRITES + 2))])
     store.perform([Write(2, entries=entries(WRITES + 2, WRITES + 3))])
-    shutil.copytree(folder, folder.with_name("again"))
-    assert DiskStore(folder.with_name("again")).entries(1, WRITES + 3) == entries(1, WRITES + 3)
+    shutil.copytree(directory, directory.with_name("again"))
+    assert DiskStore(directory.with_name("again")).entries(1, WRITES + 3) == entries(1, WRITES + 3)
 
 
-def test_a_full_disk_refuses_before_the_journal_has_it(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    store = DiskStore(folder)
+def test_a_full_disk_refuses_before_the_journal_has_it(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = DiskStore(directory)
     store.perform([Write(1, entries=entries(7, 8))])
     with monkeypatch.context() as full:
         full.setattr(store._tree, "free_bytes", lambda: 1000)
@@ -127,8 +127,8 @@ def test_a_full_disk_refuses_before_the_journal_has_it(folder: Path, monkeypatch
     assert store.entries(1, 9) == entries(1, 9)
 
 
-def test_a_failed_write_of_the_journal_is_never_followed_by_another(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    store = DiskStore(folder)
+def test_a_failed_write_of_the_journal_is_never_followed_by_another(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = DiskStore(directory)
     store.perform([Write(1)])
 
     def failing(*_: object) -> int:

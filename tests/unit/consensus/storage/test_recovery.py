@@ -24,10 +24,10 @@ from ..helpers import TIMING
 class Survivor:
     """n1 of three servers, with a snapshot up to 3 and a log of 4 to 6, whose 5 is a configuration."""
 
-    def __init__(self, folder: Path, node_id: str = "n1") -> None:
-        self.file = folder / "peers.json"
-        self.store = DiskStore(folder / "consensus")
-        self.snapshots = FileSnapshots(folder / "consensus" / "snapshots")
+    def __init__(self, directory: Path, node_id: str = "n1") -> None:
+        self.file = directory / "peers.json"
+        self.store = DiskStore(directory / "consensus")
+        self.snapshots = FileSnapshots(directory / "consensus" / "snapshots")
         self.own = PeerId(node_id, self.store.recover().store_id)
         others = [PeerId(name, f"store-{name}") for name in ("n2", "n3")]
         members = tuple(Member(each, Suffrage.VOTER, f"name-{each.node_id}", "10.0.0.1:8300") for each in (self.own, *others))

@@ -189,8 +189,8 @@ STEPS: list[tuple[str, str, str]] = [
 def test_a_crash_at_any_point_leaves_the_snapshot_good_that_the_log_names(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str, where: str, name: str, moment: str
 ) -> None:
-    folder = tmp_path / "consensus"
-    store, snapshots = LmdbStore(folder), FileSnapshots(folder / SNAPSHOTS)
+    directory = tmp_path / "consensus"
+    store, snapshots = LmdbStore(directory), FileSnapshots(directory / SNAPSHOTS)
     entries = [Entry(index, 1, 2, 0, b"x") for index in range(1, 13)]
     save(snapshots, OLD)
     store.perform([Write(1, HardState(2), entries=entries), Write(2, snapshot=OLD, compact_to=3)])
@@ -218,12 +218,12 @@ def test_a_crash_at_any_point_leaves_the_snapshot_good_that_the_log_names(
             take_the_next()
     store.close()
 
-    check_here(folder)
-    again = LmdbStore(folder)
+    check_here(directory)
+    again = LmdbStore(directory)
     found = again.recover().snapshot
     assert found in (OLD, NEW)
     assert found is not None
-    assert b"".join(FileSnapshots(folder / SNAPSHOTS).read(found)) == DATA
+    assert b"".join(FileSnapshots(directory / SNAPSHOTS).read(found)) == DATA
     again.close()
 
 

@@ -112,11 +112,11 @@ def test_a_restore_also_removes_the_entries_after_the_snapshot(reopen: Reopen) -
     assert reopen().recover().last_index == 10
 
 
-def killed(folder: Path) -> DiskStore:
-    """What a start finds if the process that uses the folder is killed now."""
-    copy = folder.with_name(f"{folder.name} killed")
+def killed(directory: Path) -> DiskStore:
+    """What a start finds if the process that uses the directory is killed now."""
+    copy = directory.with_name(f"{directory.name} killed")
     shutil.rmtree(copy, ignore_errors=True)
-    shutil.copytree(folder, copy)
+    shutil.copytree(directory, copy)
     return DiskStore(copy, journal_bytes=SMALL_JOURNAL)
 
 
@@ -186,7 +186,7 @@ def test_a_second_process_is_refused(tmp_path: Path) -> None:
     LmdbStore(tmp_path / "raft").close()
 
 
-def test_the_folder_and_its_files_are_for_their_owner_only(tmp_path: Path) -> None:
+def test_the_directory_and_its_files_are_for_their_owner_only(tmp_path: Path) -> None:
     LmdbStore(tmp_path / "raft").close()
     assert (tmp_path / "raft").stat().st_mode & 0o777 == 0o700
     assert {path.stat().st_mode & 0o077 for path in (tmp_path / "raft").iterdir()} == {0}

@@ -75,15 +75,15 @@ async def test_text_of_the_configuration_stays_text() -> None:
 
 
 async def test_files_are_kept_for_ever_and_compressed(console: World) -> None:
-    folder = str(Page(await console.get("/ui/")).settings["assets"]).removeprefix(".")
+    directory = str(Page(await console.get("/ui/")).settings["assets"]).removeprefix(".")
     for name, media_type in (("pages/node.js", "text/javascript; charset=utf-8"), ("icon.png", "image/png")):
-        plain = await console.get(f"/ui{folder}{name}")
-        packed = await console.get(f"/ui{folder}{name}", {"Accept-Encoding": "gzip, br"})
+        plain = await console.get(f"/ui{directory}{name}")
+        packed = await console.get(f"/ui{directory}{name}", {"Accept-Encoding": "gzip, br"})
         assert (plain.status, plain.headers["content-type"]) == (200, media_type)
         assert "immutable" in plain.headers["cache-control"]
         assert (gzip.decompress(packed.body) if "content-encoding" in packed.headers else packed.body) == plain.body
     for name in ("nothing.js", "../pages.py", "app.js", "common.js", "style.css"):
-        assert (await console.get(f"/ui{folder}{name}")).status == 404
+        assert (await console.get(f"/ui{directory}{name}")).status == 404
 
 
 async def test_a_page_of_another_version_is_loaded_again_when_it_needs_a_script(console: World) -> None:

@@ -34,14 +34,14 @@ NAMES = ("a1", "a2", "a3", "db1", "db2", "n1")
 class World:
     """A door that offers gossip to clients. Requests without a token act for ``default``."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.role, roles, public = SmallGossip(*NAMES), Handlers(), Handlers()
         roles.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, self.role)
         callers, self.tokens = callers_of(RULES)
         gossip = PublicGossip(InProcessChannel(roles, verify=True), callers, "n1")
         public.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
         self.own = AgentTokens(load(["-dev", '-hcl=acl { enabled = true tokens { default = "default" } }'], {}).settings.acl, None)
-        address = f"unix:{folder}/door.sock"
+        address = f"unix:{directory}/door.sock"
         self.door = Door("test door", [address], with_default_token(public, self.own), {})
         self.channel = connect(address)
         self.client = GossipClient(self.channel)

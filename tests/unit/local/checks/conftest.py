@@ -26,7 +26,7 @@ def old_certificate(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Pat
     return make_certificate(tmp_path_factory.mktemp("old-tls"), "elsewhere.example", valid_until_days=-30)
 
 
-def make_certificate(folder: Path, host: str, *, valid_until_days: int, rsa_bits: int = 0) -> tuple[Path, Path]:
+def make_certificate(directory: Path, host: str, *, valid_until_days: int, rsa_bits: int = 0) -> tuple[Path, Path]:
     key = rsa.generate_private_key(65537, rsa_bits) if rsa_bits else ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, host)])
     names: list[x509.GeneralName] = [x509.DNSName(host)]
@@ -44,7 +44,7 @@ def make_certificate(folder: Path, host: str, *, valid_until_days: int, rsa_bits
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
         .sign(key, hashes.SHA256())
     )
-    paths = folder / "certificate.pem", folder / "key.pem"
+    paths = directory / "certificate.pem", directory / "key.pem"
     paths[0].write_bytes(built.public_bytes(serialization.Encoding.PEM))
     private = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     paths[1].write_bytes(private)

@@ -50,8 +50,8 @@ class Seen:
 
 
 @contextlib.asynccontextmanager
-async def following(engine: RecordedEngine, folder: Path, rules: Rules = RULES) -> AsyncIterator[Seen]:
-    seen, path = Seen(), folder / "engine"
+async def following(engine: RecordedEngine, directory: Path, rules: Rules = RULES) -> AsyncIterator[Seen]:
+    seen, path = Seen(), directory / "engine"
     async with engine.serving(path):
         task = asyncio.create_task(Containers(DockerEngine({"DOCKER_HOST": f"unix://{path}"}, Dialer()), rules).run(seen))
         try:
@@ -65,7 +65,7 @@ async def following(engine: RecordedEngine, folder: Path, rules: Rules = RULES) 
 
 
 @pytest.fixture
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The path of a socket must be short."""
     return tmp_path_factory.mktemp("e")
 
@@ -87,8 +87,8 @@ def engine(ports: dict[str, socket.socket]) -> RecordedEngine:
     return engine
 
 
-async def test_the_first_list_is_complete_and_an_event_costs_no_list(engine: RecordedEngine, folder: Path) -> None:
-    async with following(engine, folder) as seen:
+async def test_the_first_list_is_complete_and_an_event_costs_no_list(engine: RecordedEngine, directory: Path) -> None:
+    async with following(engine, directory) as seen:
         assert seen.lists == [{"a": "passing", "b": "passing"}]
         engine.asked.clear()
         engine.announce("exec_died", "b")
@@ -100,9 +100,9 @@ async def test_the_first_list_is_complete_and_an_event_costs_no_list(engine: Rec
         assert set(engine.asked) == {f"GET /containers/{id_of(each)}/json" for each in "ac"}
 
 
-async def test_a_list_makes_up_for_lost_events(engine: RecordedEngine, folder: Path) -> None:
+async def test_a_list_makes_up_for_lost_events(engine: RecordedEngine, directory: Path) -> None:
     engine.add("unregistered", {"SERVICE_IGNORE": "1"})
-    async with following(engine, folder) as seen:
+    async with following(engine, directory) as seen:
         engine.asked.clear()
         engine.add("c")
         del engine.containers[id_of("a")]
@@ -112,8 +112,8 @@ async def test_a_list_makes_up_for_lost_events(engine: RecordedEngine, folder: P
         assert f"GET /containers/{id_of('unregistered')}/json" not in engine.asked
 
 
-async def test_a_health_that_podman_stores_after_its_event_is_seen(engine: RecordedEngine, folder: Path) -> None:
-    async with following(engine, folder) as seen:
+async def test_a_health_that_podman_stores_after_its_event_is_seen(engine: RecordedEngine, directory: Path) -> None:
+    async with following(engine, directory) as seen:
         engine.asked.clear()
         engine.announce("health_status", "a")
         await until(lambda: bool(engine.asked))
@@ -122,8 +122,8 @@ async def test_a_health_that_podman_stores_after_its_event_is_seen(engine: Recor
         await until(seen.has(a="critical", b="passing"))
 
 
-async def test_dockers_stop_signal_is_critical_until_the_next_start(engine: RecordedEngine, folder: Path) -> None:
-    async with following(engine, folder) as seen:
+async def test_dockers_stop_signal_is_critical_until_the_next_start(engine: RecordedEngine, directory: Path) -> None:
+    async with following(engine, directory) as seen:
         engine.announce("kill", "b", signal="1")
         engine.announce("kill", "a", signal="15")
         await until(seen.has(a="critical", b="passing"))
@@ -131,16 +131,16 @@ async def test_dockers_stop_signal_is_critical_until_the_next_start(engine: Reco
         await until(seen.has(a="passing", b="passing"))
 
 
-async def test_a_container_that_dies_is_gone_before_the_engine_can_inspect_it(engine: RecordedEngine, folder: Path) -> None:
-    async with following(engine, folder) as seen:
+async def test_a_container_that_dies_is_gone_before_the_engine_can_inspect_it(engine: RecordedEngine, directory: Path) -> None:
+    async with following(engine, directory) as seen:
         engine.statuses[f"/containers/{id_of('a')}/json"] = 0
         engine.announce("die", "a")
         await until(seen.has(b="passing"))
 
 
-async def test_a_container_follows_the_one_whose_network_it_uses(engine: RecordedEngine, folder: Path) -> None:
+async def test_a_container_follows_the_one_whose_network_it_uses(engine: RecordedEngine, directory: Path) -> None:
     engine.containers[id_of("b")] |= {"HostConfig": {"NetworkMode": f"container:{id_of('a')}"}, "NetworkSettings": {}}
-    async with following(engine, folder) as seen:
+    async with following(engine, directory) as seen:
         await until(seen.has(a="passing", b="passing"))
         del engine.containers[id_of("a")]
         engine.announce("die", "a")
@@ -150,11 +150,11 @@ async def test_a_container_follows_the_one_whose_network_it_uses(engine: Recorde
         await until(seen.has(a="passing", b="it has lost its network in a restart of a: restart it too"))
 
 
-async def test_huge_labels_cost_only_their_container(engine: RecordedEngine, folder: Path) -> None:
+async def test_huge_labels_cost_only_their_container(engine: RecordedEngine, directory: Path) -> None:
     huge = {"Id": id_of("nobody"), "x": "y" * (2 << 20)}
     too_large = "its labels and settings have more than 1048576 bytes"
     engine.add("c", huge)
-    async with following(engine, folder) as seen:
+    async with following(engine, directory) as seen:
         assert seen.lists == [{"a": "passing", "b": "passing", id_of("c")[:12]: too_large}]
         del engine.containers[id_of("c")]
         engine.announce("die", "c", **huge)
@@ -163,8 +163,8 @@ async def test_huge_labels_cost_only_their_container(engine: RecordedEngine, fol
 
 
 @pytest.mark.parametrize("status", [500, 0])
-async def test_a_container_that_cannot_be_inspected_is_a_warning_until_it_can(engine: RecordedEngine, folder: Path, status: int) -> None:
-    async with following(engine, folder) as seen:
+async def test_a_container_that_cannot_be_inspected_is_a_warning_until_it_can(engine: RecordedEngine, directory: Path, status: int) -> None:
+    async with following(engine, directory) as seen:
         engine.statuses[f"/containers/{id_of('a')}/json"] = status
         engine.announce("health_status", "a")
         del engine.containers[id_of("b")]
@@ -178,8 +178,8 @@ async def test_a_container_that_cannot_be_inspected_is_a_warning_until_it_can(en
 
 
 @pytest.mark.ci
-async def test_after_a_broken_stream_all_are_inspected_again(engine: RecordedEngine, folder: Path) -> None:
-    async with following(engine, folder) as seen:
+async def test_after_a_broken_stream_all_are_inspected_again(engine: RecordedEngine, directory: Path) -> None:
+    async with following(engine, directory) as seen:
         engine.streams.pop().transport.abort()
         await until(lambda: bool(seen.failure))
         engine.containers[id_of("a")]["State"]["Status"] = "paused"
@@ -188,19 +188,19 @@ async def test_after_a_broken_stream_all_are_inspected_again(engine: RecordedEng
         assert (len(seen.lists), seen.failure) == (2, "")
 
 
-async def test_a_refused_list_is_a_silence_and_no_empty_list(engine: RecordedEngine, folder: Path) -> None:
+async def test_a_refused_list_is_a_silence_and_no_empty_list(engine: RecordedEngine, directory: Path) -> None:
     engine.statuses["/containers/json"] = 403
-    async with following(engine, folder) as seen:
+    async with following(engine, directory) as seen:
         assert (seen.lists, seen.failure) == ([], "The container engine does not answer: no complete list of containers, with status 403.")
 
 
 async def test_a_docker_that_has_closed_its_socket_is_heard_to_the_end(
-    engine: RecordedEngine, folder: Path, ports: dict[str, socket.socket]
+    engine: RecordedEngine, directory: Path, ports: dict[str, socket.socket]
 ) -> None:
     for port in ports.values():
         port.listen()
-    async with following(engine, folder) as seen:
-        (folder / "engine").unlink()
+    async with following(engine, directory) as seen:
+        (directory / "engine").unlink()
         engine.announce("kill", "a", signal="15")
         await until(lambda: bool(seen.failure))
         assert seen.lists[-1] == {"a": "critical", "b": "passing"}
@@ -215,14 +215,14 @@ async def test_a_docker_that_has_closed_its_socket_is_heard_to_the_end(
 
 @pytest.mark.ci
 @pytest.mark.parametrize("status", [200, 500])
-async def test_a_late_inspection_does_not_bring_back_a_dead_container(engine: RecordedEngine, folder: Path, status: int) -> None:
-    async with following(engine, folder) as seen:
+async def test_a_late_inspection_does_not_bring_back_a_dead_container(engine: RecordedEngine, directory: Path, status: int) -> None:
+    async with following(engine, directory) as seen:
         engine.statuses[f"/containers/{id_of('a')}/json"] = status
         engine.asked.clear()
         engine.may_answer.clear()
         engine.announce("kill", "a", signal="15")
         await until(lambda: bool(engine.asked))
-        (folder / "engine").unlink()
+        (directory / "engine").unlink()
         engine.announce("die", "a")
         await until(seen.has(b="passing"))
         engine.may_answer.set()
@@ -232,29 +232,31 @@ async def test_a_late_inspection_does_not_bring_back_a_dead_container(engine: Re
 
 @pytest.mark.ci
 async def test_in_a_silence_a_closed_port_is_critical_until_the_engine_is_back(
-    engine: RecordedEngine, folder: Path, ports: dict[str, socket.socket]
+    engine: RecordedEngine, directory: Path, ports: dict[str, socket.socket]
 ) -> None:
     ports["b"].listen()
-    async with following(engine, folder) as seen:
-        (folder / "engine").rename(folder / "away")
+    async with following(engine, directory) as seen:
+        (directory / "engine").rename(directory / "away")
         engine.announce("health_status", "a")
         await until(lambda: bool(seen.failure))
         await skip(PROBE_S)
         await until(seen.has(a="critical", b="passing"))
         assert seen.failure
-        (folder / "away").rename(folder / "engine")
+        (directory / "away").rename(directory / "engine")
         await until(seen.has(a="passing", b="passing"))
         assert not seen.failure
 
 
 @pytest.mark.parametrize(("network", "registered"), [("", {"bound"}), ("shop", {"agent", "published", "bound"})])
-async def test_an_agent_in_a_container_does_not_take_its_address_for_the_machines(folder: Path, network: str, registered: set[str]) -> None:
+async def test_an_agent_in_a_container_does_not_take_its_address_for_the_machines(
+    directory: Path, network: str, registered: set[str]
+) -> None:
     engine = RecordedEngine()
     engine.add("host")["HostConfig"]["NetworkMode"] = "host"
     for number, name in enumerate(("published", "bound", "agent"), start=1):
         engine.add(name)["NetworkSettings"]["Networks"] = {"shop": {"IPAddress": f"192.0.2.{number}"}}
     engine.containers[id_of("bound")]["NetworkSettings"]["Ports"]["80/tcp"][0]["HostIp"] = "192.0.2.99"
-    async with following(engine, folder, Rules("n1", "192.0.2.3", network=network)) as seen:
+    async with following(engine, directory, Rules("n1", "192.0.2.3", network=network)) as seen:
         [found] = seen.lists
         assert {name for name, status in found.items() if status == "passing"} == registered
         assert found["host"].startswith("the agent needs network_mode: host")

@@ -65,12 +65,12 @@ class Disk(LocalStore):
 
 
 class Life:
-    def __init__(self, cluster: Cluster, folder: Path | None) -> None:
-        self.cluster, self.state, self.disk, self.source = cluster, LocalState(Node("n1", "127.0.0.1")), Disk(folder), Boxes()
+    def __init__(self, cluster: Cluster, directory: Path | None) -> None:
+        self.cluster, self.state, self.disk, self.source = cluster, LocalState(Node("n1", "127.0.0.1")), Disk(directory), Boxes()
         self.driver = LocalDriver(
             state=self.state,
             store=self.disk,
-            ttl_states=TtlStates(folder and folder / "ttl"),
+            ttl_states=TtlStates(directory and directory / "ttl"),
             reader=cluster,
             writer=cluster,
             rng=random.Random(1),
@@ -93,8 +93,8 @@ class Life:
 
 
 @contextlib.asynccontextmanager
-async def living(cluster: Cluster | None = None, folder: Path | None = None) -> AsyncIterator[Life]:
-    life = Life(cluster or Cluster(), folder)
+async def living(cluster: Cluster | None = None, directory: Path | None = None) -> AsyncIterator[Life]:
+    life = Life(cluster or Cluster(), directory)
     tasks = [asyncio.create_task(life.driver.run()), asyncio.create_task(life.feed.run())]
     try:
         yield life
@@ -266,7 +266,7 @@ async def test_a_source_that_raises_is_started_again() -> None:
 @pytest.mark.ci
 async def test_maintenance_and_heartbeats_survive_a_restart_only_with_their_instance(tmp_path: Path) -> None:
     timed = Group("box t", [(Service("t", "web"), [Check("", "beat", "beat", definition=CheckDefinition(ttl_s=1000.0))])])
-    async with living(folder=tmp_path) as life:
+    async with living(directory=tmp_path) as life:
         life.feed.deliver([box("a"), box("b"), timed])
         await until(lambda: len(life.in_catalog) == 3)
         await life.driver.change(lambda state, now: state.set_maintenance("a", enable=True, reason="", now=now))
@@ -284,7 +284,7 @@ async def test_maintenance_and_heartbeats_survive_a_restart_only_with_their_inst
 
 
 async def test_a_full_disk_does_not_keep_an_instance_that_has_something_stored(tmp_path: Path) -> None:
-    async with living(folder=tmp_path) as life:
+    async with living(directory=tmp_path) as life:
         life.feed.deliver([box("a"), box("b")])
         await until(lambda: len(life.in_catalog) == 2)
         await life.driver.change(lambda state, now: state.set_maintenance("a", enable=True, reason="", now=now))
@@ -313,7 +313,7 @@ async def test_a_long_list_is_applied_in_steps_and_one_change_in_it_is_cheap() -
 
 @pytest.mark.ci
 async def test_maintenance_survives_a_restart_during_a_long_silence_of_the_source(tmp_path: Path) -> None:
-    async with living(folder=tmp_path) as life:
+    async with living(directory=tmp_path) as life:
         life.feed.deliver([box("a"), box("b")])
         await until(lambda: len(life.in_catalog) == 2)
         await life.driver.change(lambda state, now: state.set_maintenance("a", enable=True, reason="", now=now))
@@ -331,19 +331,19 @@ async def test_maintenance_survives_a_restart_during_a_long_silence_of_the_sourc
 async def test_maintenance_survives_a_restart_after_which_the_engine_cannot_inspect_the_container(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    folder, engine = tmp_path_factory.mktemp("e"), RecordedEngine()  # the path of a socket must be short
-    source = Containers(DockerEngine({"DOCKER_HOST": f"unix://{folder}/engine"}, Dialer()), Rules("n1", "127.0.0.1"))
+    directory, engine = tmp_path_factory.mktemp("e"), RecordedEngine()  # the path of a socket must be short
+    source = Containers(DockerEngine({"DOCKER_HOST": f"unix://{directory}/engine"}, Dialer()), Rules("n1", "127.0.0.1"))
     monkeypatch.setattr(Boxes, "run", lambda self, receiver: source.run(receiver))
     for name in ("a", "gone", "other"):
         engine.add(name)["Config"]["Labels"] = {"SERVICE_NAME": "web", "SERVICE_ID": name}
-    async with engine.serving(folder / "engine"):
-        async with living(folder=folder) as life:
+    async with engine.serving(directory / "engine"):
+        async with living(directory=directory) as life:
             await until(lambda: life.in_catalog == ["a", "gone", "other"])
             await life.driver.change(lambda state, now: state.set_maintenance("a", enable=True, reason="", now=now))
             await life.driver.change(lambda state, now: state.set_maintenance("gone", enable=True, reason="", now=now))
         del engine.containers[id_of("gone")]
         engine.statuses[f"/containers/{id_of('a')}/json"] = 500
-        async with living(life.cluster, folder) as life:
+        async with living(life.cluster, directory) as life:
             await until(lambda: life.in_catalog == ["other"])
             engine.statuses.clear()
             engine.announce("health_status", "a")

@@ -34,7 +34,7 @@ class Entrance:
 
     def has_met(self, servers: Iterable[Server]) -> bool:
         """Whether one of them was in the pool of this server, or had this server's address in its own. After a restart without a data
-        folder, only the others remember that. Their memory does not count after ``rostra leave``."""
+        directory, only the others remember that. Their memory does not count after ``rostra leave``."""
         met = self._pool.sight.met
         answers = self._contacts.answers if self._pool.sight.stays_out is False else {}
         return any(each.node_id in met or (each.process in answers and self._own.address in answers[each.process].met) for each in servers)

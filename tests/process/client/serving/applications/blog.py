@@ -1,4 +1,4 @@
-"""A Django project with one query. It loads only while the file ``slow`` is absent from the working folder."""
+"""A Django project with one query. It loads only while the file ``slow`` is absent from the working directory."""
 
 import os
 import time

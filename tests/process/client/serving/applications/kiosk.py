@@ -7,7 +7,7 @@ from rostra.client.serving import asgi, wsgi
 
 
 def block_until_released():
-    """Blocks the event loop until the file ``released`` is in the working folder."""
+    """Blocks the event loop until the file ``released`` is in the working directory."""
     while not os.path.exists("released"):
         time.sleep(0.1)
 

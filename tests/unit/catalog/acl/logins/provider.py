@@ -73,11 +73,11 @@ class Provider:
 
 
 @asynccontextmanager
-async def provider(folder: Path | None = None) -> AsyncIterator[Provider]:
-    """Started, on a loopback address. With ``folder``, it speaks TLS, and its certificate is there."""
+async def provider(directory: Path | None = None) -> AsyncIterator[Provider]:
+    """Started, on a loopback address. With ``directory``, it speaks TLS, and its certificate is there."""
     made, context = Provider(), None
-    if folder is not None:
-        chain, key = folder / "certificate.pem", folder / "key.pem"
+    if directory is not None:
+        chain, key = directory / "certificate.pem", directory / "key.pem"
         chain.write_text(certificate(HOST))
         key.write_bytes(CURVE.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -13,7 +13,7 @@ import pytest
 from rostra.agent.admission.authority_files import AuthorityFiles
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.agent.tls.material import utc_now
-from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.files.durable import replace_file
 from tests.support.waiting import until
 
@@ -27,25 +27,25 @@ PrivateKeyType PrivateKeyBits CreateIndex ModifyIndex"""
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> AdmissionFolder:
-    found = AdmissionFolder(tmp_path)
+def directory(tmp_path: Path) -> AdmissionDirectory:
+    found = AdmissionDirectory(tmp_path)
     found.path.mkdir()
     return found
 
 
 @pytest.fixture
-async def issuing(folder: AdmissionFolder) -> AsyncIterator[World]:
+async def issuing(directory: AdmissionDirectory) -> AsyncIterator[World]:
     world = World()
-    world.authorities = AuthorityFiles(folder, itertools.count().__next__).read
+    world.authorities = AuthorityFiles(directory, itertools.count().__next__).read
     await world.start()
     yield world
     await world.stop()
 
 
-async def test_it_lists_each_authority_once_with_the_nodes_issuer_first(issuing: World, folder: AdmissionFolder) -> None:
-    folder.authority.write_bytes(OLD.certificate + NEW.certificate)
-    folder.client_authorities.write_bytes(OLD.certificate)
-    folder.certificate.write_bytes(make_certificate(NEW, "client", utc_now(), 1, ["n"]).certificate)
+async def test_it_lists_each_authority_once_with_the_nodes_issuer_first(issuing: World, directory: AdmissionDirectory) -> None:
+    directory.authority.write_bytes(OLD.certificate + NEW.certificate)
+    directory.client_authorities.write_bytes(OLD.certificate)
+    directory.certificate.write_bytes(make_certificate(NEW, "client", utc_now(), 1, ["n"]).certificate)
     found = (await issuing.get("/v1/agent/connect/ca/roots?pem=0")).json
     assert [(each["RootCert"].encode(), each["Active"]) for each in found["Roots"]] == [(NEW.certificate, True), (OLD.certificate, False)]
     first = found["Roots"][0]
@@ -56,20 +56,20 @@ async def test_it_lists_each_authority_once_with_the_nodes_issuer_first(issuing:
 
 
 @pytest.mark.ci
-async def test_a_blocking_query_ends_when_the_list_changes(issuing: World, folder: AdmissionFolder) -> None:
-    replace_file(folder.authority, OLD.certificate)
+async def test_a_blocking_query_ends_when_the_list_changes(issuing: World, directory: AdmissionDirectory) -> None:
+    replace_file(directory.authority, OLD.certificate)
     index = (await issuing.get(ROOTS)).index
-    replace_file(folder.authority, OLD.certificate)
+    replace_file(directory.authority, OLD.certificate)
     assert (await issuing.get(f"{ROOTS}?index={index}&wait=1ms")).index == index
     waiting = asyncio.ensure_future(issuing.get(f"{ROOTS}?index={index}&pem=true"))
     await until(lambda: issuing.blocked == 1)
-    replace_file(folder.client_authorities, NEW.certificate)
+    replace_file(directory.client_authorities, NEW.certificate)
     answer = await waiting
     assert (answer.body, answer.index > index) == (OLD.certificate + NEW.certificate, True)
 
 
-async def test_unknown_authorities_are_an_error_and_no_empty_list(issuing: World, folder: AdmissionFolder) -> None:
+async def test_unknown_authorities_are_an_error_and_no_empty_list(issuing: World, directory: AdmissionDirectory) -> None:
     assert "no authority yet" in (await issuing.get(f"{ROOTS}?pem=true")).text
-    folder.authority.write_text("damaged")
+    directory.authority.write_text("damaged")
     answer = await issuing.get(ROOTS)
     assert (answer.status, "cannot be read" in answer.text) == (500, True)

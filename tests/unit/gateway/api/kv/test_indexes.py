@@ -29,7 +29,7 @@ async def test_the_index_of_an_unchanged_prefix_stays(world, form):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("form", ["raw", "recurse", "keys"])
-async def test_the_index_of_a_missing_key_does_not_fall_after_its_folder_is_deleted(world, form):
+async def test_the_index_of_a_missing_key_does_not_fall_after_its_directory_is_deleted(world, form):
     await world.put("/v1/kv/folder/a", b"")
     before = await index_of(world, f"folder/missing?{form}")
     await world.ask("DELETE", "/v1/kv/folder/?recurse")

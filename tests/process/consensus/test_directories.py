@@ -1,4 +1,4 @@
-"""A copy of a server's data folder, started beside the server that it was made of: both are one member of Raft, and must not both vote.
+"""A copy of a server's data directory, started beside the server that it was made of: both are one member of Raft, and must not both vote.
 And a server whose log is gone: it has forgotten its vote, so it is another member."""
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ def original(servers: Site) -> Machine:
 
 
 @contextmanager
-def running_copy(original: Machine, name: str, servers: Site, folder: Path) -> Iterator[Machine]:
+def running_copy(original: Machine, name: str, servers: Site, directory: Path) -> Iterator[Machine]:
     """Of what the original had on disk at one moment, under another address."""
-    copy = Machine(servers, name, COPY_HOST, folder, [*original.flags, f"-retry-join={original.lan}"])
+    copy = Machine(servers, name, COPY_HOST, directory, [*original.flags, f"-retry-join={original.lan}"])
     original.kill()
     shutil.copytree(original.data, copy.data, ignore=shutil.ignore_patterns("*.sock"))
     original.start()

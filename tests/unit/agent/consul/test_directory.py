@@ -1,4 +1,4 @@
-"""A data folder that Consul 1.8.7 wrote is taken over and given back."""
+"""A data directory that Consul 1.8.7 wrote is taken over and given back."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from rostra.agent.consul import files
 from rostra.agent.consul.give_back import give_back
 from rostra.agent.consul.registrations import Registrations
 from rostra.agent.consul.take_over import RECEIPT, take_over
-from rostra.agent.folder import DataFolder
-from rostra.common.files.shared_folder import OWN, own_folder
+from rostra.agent.directory import DataDirectory
+from rostra.common.files.shared_directory import OWN, own_directory
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service, Weights
 from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.config import load
@@ -33,40 +33,40 @@ NODE_ID = "c6453224-16c3-8c74-1de1-3c605c2f2df7"
 
 
 @pytest.fixture
-def folder(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Path:
+def directory(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
     return shutil.copytree(Path(__file__).with_name("written_by_1_8_7"), tmp_path_factory.mktemp("c") / "data")
 
 
-def start(folder: Path, *flags: str) -> None:
-    take_over(load([f"-data-dir={folder}", "-bind=127.0.0.1", *flags], {}).settings)
+def start(directory: Path, *flags: str) -> None:
+    take_over(load([f"-data-dir={directory}", "-bind=127.0.0.1", *flags], {}).settings)
 
 
-def stored(folder: Path, changes: dict[str, Registered | None] | None = None) -> dict[str, Any]:
-    with closing(LocalStore(folder / OWN / "local")) as store:
+def stored(directory: Path, changes: dict[str, Registered | None] | None = None) -> dict[str, Any]:
+    with closing(LocalStore(directory / OWN / "local")) as store:
         records = store.open()
         store.write(changes or {})
     return {key.partition("\0")[2]: record for key, record in records.items()}
 
 
-def consuls_files(folder: Path) -> dict[Path, bytes]:
-    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file() and OWN not in str(path.relative_to(folder))}
+def consuls_files(directory: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file() and OWN not in str(path.relative_to(directory))}
 
 
-def edit(folder: Path, part: str, entry_id: str, change: Callable[[Any], object]) -> None:
-    path = folder / part / files.file_name(entry_id)
+def edit(directory: Path, part: str, entry_id: str, change: Callable[[Any], object]) -> None:
+    path = directory / part / files.file_name(entry_id)
     content = json.loads(path.read_text())
     change(content)
     path.write_text(json.dumps(content))
 
 
 @pytest.mark.ci
-def test_everything_is_taken_and_consuls_files_stay(folder: Path) -> None:
-    before = consuls_files(folder)
-    start(folder)
-    own, records = folder / OWN, stored(folder)
-    assert consuls_files(folder) == before
-    assert DataFolder(own, ()).node_id() == NODE_ID
+def test_everything_is_taken_and_consuls_files_stay(directory: Path) -> None:
+    before = consuls_files(directory)
+    start(directory)
+    own, records = directory / OWN, stored(directory)
+    assert consuls_files(directory) == before
+    assert DataDirectory(own, ()).node_id() == NODE_ID
     assert json.loads((own / "acl-tokens.json").read_text()) == {"agent": "root"}
     assert [len(PoolStorage(own / "gossip", pool).load_keys()) for pool in ("lan", "wan")] == [2, 2]
     assert PoolStorage(own / "gossip", "lan").load_peers().addresses == ("127.48.0.1:8301",)
@@ -86,16 +86,16 @@ def test_everything_is_taken_and_consuls_files_stay(folder: Path) -> None:
 
 
 @pytest.mark.ci
-def test_a_service_that_is_deregistered_later_stays_away(folder: Path) -> None:
-    start(folder)
-    stored(folder, {node_service_key("plain"): None})
-    start(folder)
-    assert "plain" not in stored(folder)
+def test_a_service_that_is_deregistered_later_stays_away(directory: Path) -> None:
+    start(directory)
+    stored(directory, {node_service_key("plain"): None})
+    start(directory)
+    assert "plain" not in stored(directory)
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("renames", range(0, 12, 3))
-def test_after_a_crash_the_takeover_begins_again(folder: Path, monkeypatch: pytest.MonkeyPatch, renames: int) -> None:
+def test_after_a_crash_the_takeover_begins_again(directory: Path, monkeypatch: pytest.MonkeyPatch, renames: int) -> None:
     left, rename = iter(range(renames)), os.replace
 
     def crashing(old: Path, new: Path) -> None:
@@ -105,71 +105,71 @@ def test_after_a_crash_the_takeover_begins_again(folder: Path, monkeypatch: pyte
 
     with monkeypatch.context() as patched, pytest.raises(KeyboardInterrupt):  # noqa: PT012
         patched.setattr(os, "replace", crashing)
-        start(folder)
-    assert not (folder / OWN).exists()
-    start(folder)
-    assert len(stored(folder)) == 15
+        start(directory)
+    assert not (directory / OWN).exists()
+    start(directory)
+    assert len(stored(directory)) == 15
 
 
-def test_what_cannot_be_taken_is_named_without_its_token(folder: Path, caplog: pytest.LogCaptureFixture) -> None:
-    edit(folder, files.CHECKS, "service:web-1:3", lambda content: content.update(ChkType={"Interval": 10**9, "Future": "x"}))
-    edit(folder, files.SERVICES, "sc", lambda content: content["Service"].update(Port="80"))
-    (folder / files.SERVICES / "torn").write_text('{"Token":"root","Serv')
-    (folder / files.SERVICES / "unfinished.tmp").write_text("")
-    start(folder)
+def test_what_cannot_be_taken_is_named_without_its_token(directory: Path, caplog: pytest.LogCaptureFixture) -> None:
+    edit(directory, files.CHECKS, "service:web-1:3", lambda content: content.update(ChkType={"Interval": 10**9, "Future": "x"}))
+    edit(directory, files.SERVICES, "sc", lambda content: content["Service"].update(Port="80"))
+    (directory / files.SERVICES / "torn").write_text('{"Token":"root","Serv')
+    (directory / files.SERVICES / "unfinished.tmp").write_text("")
+    start(directory)
     reasons = [vars(record)["reason"] for record in caplog.records if record.message == "not taken over from Consul"]
     assert "service 'web-1': it would look healthy without one of its checks" in reasons
     assert {"its field Port cannot be read", "it is damaged, or has an unknown format"} < set(reasons)
     assert (len(reasons), "root" in str(reasons)) == (9, False)
-    assert not [name for name in stored(folder) if "web" in name]
-    give_back(folder)
-    assert (folder / files.SERVICES / files.file_name("web-1")).exists()
+    assert not [name for name in stored(directory) if "web" in name]
+    give_back(directory)
+    assert (directory / files.SERVICES / files.file_name("web-1")).exists()
 
 
-def test_nothing_is_taken_or_given_back_while_consul_runs(folder: Path) -> None:
-    with (folder / "serf" / "local.snapshot").open("a"), pytest.raises(RostraError, match="a Consul agent runs on"):
-        start(folder)
-    start(folder)
-    with (folder / "serf" / "local.snapshot").open("a"), pytest.raises(RostraError, match="a Consul agent runs on"):
-        give_back(folder)
+def test_nothing_is_taken_or_given_back_while_consul_runs(directory: Path) -> None:
+    with (directory / "serf" / "local.snapshot").open("a"), pytest.raises(RostraError, match="a Consul agent runs on"):
+        start(directory)
+    start(directory)
+    with (directory / "serf" / "local.snapshot").open("a"), pytest.raises(RostraError, match="a Consul agent runs on"):
+        give_back(directory)
 
 
-def test_a_server_does_not_begin_an_empty_catalog_by_accident(folder: Path) -> None:
-    (folder / "raft").mkdir()
+def test_a_server_does_not_begin_an_empty_catalog_by_accident(directory: Path) -> None:
+    (directory / "raft").mkdir()
     with pytest.raises(RostraError, match="would start a cluster without keys"):
-        start(folder, "-server", "-bootstrap-expect=3")
-    start(folder, "-server", "-retry-join=127.0.0.2")
-    start(folder, "-server", "-bootstrap-expect=1", "-hcl=raft_first_index=1000000000")
+        start(directory, "-server", "-bootstrap-expect=3")
+    start(directory, "-server", "-retry-join=127.0.0.2")
+    start(directory, "-server", "-bootstrap-expect=1", "-hcl=raft_first_index=1000000000")
 
 
-def test_after_consul_has_run_again_the_operator_decides(folder: Path) -> None:
-    start(folder)
-    with (folder / "serf" / "local.snapshot").open("a") as journal:
+def test_after_consul_has_run_again_the_operator_decides(directory: Path) -> None:
+    start(directory)
+    with (directory / "serf" / "local.snapshot").open("a") as journal:
         journal.write("alive: n1 127.48.0.1:8301\n")
     for act in (start, give_back):
         with pytest.raises(RostraError, match="Consul has run on"):
-            act(folder)
-    shutil.rmtree(folder / "serf")
-    assert own_folder(str(folder)) == str(folder / OWN)
+            act(directory)
+    shutil.rmtree(directory / "serf")
+    assert own_directory(str(directory)) == str(directory / OWN)
 
 
 @pytest.mark.parametrize("how", DAMAGES)
-def test_a_damaged_receipt_is_named_and_the_operator_decides(folder: Path, how: str) -> None:
-    start(folder)
-    receipt = folder / OWN / RECEIPT
+def test_a_damaged_receipt_is_named_and_the_operator_decides(directory: Path, how: str) -> None:
+    start(directory)
+    receipt = directory / OWN / RECEIPT
     receipt.write_bytes(DAMAGES[how](receipt.read_bytes()))
     with pytest.raises(RostraError, match=f"{receipt} is damaged.*To continue with rostra's data, remove"):
-        start(folder)
+        start(directory)
 
 
-def test_a_folder_that_the_released_version_shared_with_consul_stays_in_use(folder: Path) -> None:
-    (folder / "local").mkdir()
-    assert own_folder(str(folder)) == str(folder)
+def test_a_directory_that_the_released_version_shared_with_consul_stays_in_use(directory: Path) -> None:
+    (directory / "local").mkdir()
+    assert own_directory(str(directory)) == str(directory)
 
 
 @pytest.mark.ci
-def test_the_way_back_has_the_registrations_of_now_and_permits_another_move(folder: Path) -> None:
-    start(folder)
+def test_the_way_back_has_the_registrations_of_now_and_permits_another_move(directory: Path) -> None:
+    start(directory)
     definition = CheckDefinition(h2ping="127.0.0.1:1", h2ping_plaintext=True, interval_s=1.5, failures_before_warning=2)
     changes = {
         node_service_key("plain"): None,
@@ -177,21 +177,21 @@ def test_the_way_back_has_the_registrations_of_now_and_permits_another_move(fold
         node_service_key("new"): Registered(Service("new", "new", tags=("a",)), "its token"),
         node_check_key("ping"): Registered(Check("", "ping", "Ping", service_id="new", definition=definition)),
     }
-    stored(folder, changes)
-    now = stored(folder)
-    running = DataFolder(folder / OWN, ["local"])
+    stored(directory, changes)
+    now = stored(directory)
+    running = DataDirectory(directory / OWN, ["local"])
     with pytest.raises(RostraError, match="runs the role local"):
-        give_back(folder)
+        give_back(directory)
     running.release()
-    *_, kept_at, newer = give_back(folder)
+    *_, kept_at, newer = give_back(directory)
     assert newer == {"ping": ["FailuresBeforeWarning", "H2PING"]}
-    found = Registrations(folder)
+    found = Registrations(directory)
     assert found.services == {name: record for name, record in now.items() if isinstance(record.entry, Service)}
     assert {name: record.entry.definition for name, record in found.checks.items()} == {  # type: ignore[union-attr]
         name: record.entry.definition for name, record in now.items() if isinstance(record.entry, Check)
     }
     assert (kept_at / "consul-before" / files.SERVICES / files.file_name("plain")).exists()
     with pytest.raises(RostraError, match="given back already"):
-        give_back(folder)
-    start(folder)
-    assert stored(folder).keys() == now.keys()
+        give_back(directory)
+    start(directory)
+    assert stored(directory).keys() == now.keys()

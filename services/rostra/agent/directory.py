@@ -1,8 +1,8 @@
-"""The data folder: a lock for each role, and the node ID.
+"""The data directory: a lock for each role, and the node ID.
 
-A folder that rostra creates has mode 0700. An existing folder keeps its owner and its mode, because they may not be rostra's to change:
-a Kubernetes volume belongs to root and to the group of the pod (``fsGroup``), and only root may change it. Secrets do not depend on the
-mode of this folder: files in it have mode 0600, folders 0700.
+A directory that rostra creates has mode 0700. An existing directory keeps its owner and its mode, because they may not be rostra's to
+change: a Kubernetes volume belongs to root and to the group of the pod (``fsGroup``), and only root may change it. Secrets do not depend on
+the mode of this directory: files in it have mode 0600, directories 0700.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.shared_ports import SharedPorts
-from rostra.common.files.durable import make_folder, replace_file
+from rostra.common.files.durable import make_directory, replace_file
 from rostra.common.files.locks import Taken, lock_file
 from rostra.common.net.listening import OWN_PORTS, Ports
 from rostra.common.text.text_files import as_utf8
@@ -31,8 +31,8 @@ log = logging.getLogger("rostra.agent")
 MAX_OF_A_ROLE: Final = 16
 
 
-class DataFolder:
-    """The data folder of a process. The process locks the part of each of its roles until it ends. Processes with only the
+class DataDirectory:
+    """The data directory of a process. The process locks the part of each of its roles until it ends. Processes with only the
     roles gateway and dns keep nothing, so several can run: the second gateway has the name ``gateway-2``."""
 
     def __init__(self, path: Path, roles: Sequence[str]) -> None:
@@ -41,7 +41,7 @@ class DataFolder:
         self._names: dict[str, str] = {}
         self._ports: dict[str, SharedPorts] = {}
         try:
-            make_folder(path)
+            make_directory(path)
             _require_writable(path)
         except FileExistsError:
             raise RostraError(f"data directory {path}: it is a file, not a directory") from None
@@ -89,7 +89,7 @@ class DataFolder:
         return self._names.get(role, role)
 
     def socket(self, role: str) -> str:
-        """Returns the address of the role door in this folder."""
+        """Returns the address of the role door in this directory."""
         return f"unix:{self.path / self.name(role)}.sock"
 
     def ports(self, role: str) -> Ports:

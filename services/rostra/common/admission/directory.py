@@ -1,4 +1,4 @@
-"""The files that admission keeps in a data folder. Only one process writes them: the one with gossip, if the folder has one."""
+"""The files that admission keeps in a data directory. Only one process writes them: the one with gossip, if the directory has one."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Papers(msgspec.Struct, frozen=True, kw_only=True):
         return f"Papers({self.node!r})"
 
 
-class AdmissionFolder:
+class AdmissionDirectory:
     """The paths. The node is admitted as soon as ``papers`` exists, so that file is written last."""
 
     def __init__(self, data_dir: str | Path) -> None:
@@ -78,7 +78,7 @@ class AdmissionFolder:
         except FileNotFoundError:
             return None
         except OSError as error:
-            if not os.path.isdir(self.path):  # the data folder itself is unusable, which the start reports
+            if not os.path.isdir(self.path):  # the data directory itself is unusable, which the start reports
                 return None
             raise RostraError(f"{self.papers}: {error.strerror}") from None
         except (ValueError, msgspec.DecodeError):
@@ -89,9 +89,9 @@ class AdmissionFolder:
         log = self.data / "consensus"
         if not (log.exists() or self.authority_key.exists()):
             return f"move the directory {self.path} away, and start with a new invitation (rostra invite)"
-        folders = f"directories {self.path} and {log}" if log.exists() else f"directory {self.path}"
+        directories = f"directories {self.path} and {log}" if log.exists() else f"directory {self.path}"
         return (
-            f"move the {folders} away, and start with cluster.json or a new invitation (rostra invite -server). If no other server "
+            f"move the {directories} away, and start with cluster.json or a new invitation (rostra invite -server). If no other server "
             "has the Raft log, restore a backup (docs/guides/operate/recovery.md)"
         )
 

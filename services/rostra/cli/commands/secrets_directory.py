@@ -1,4 +1,4 @@
-"""The folder that ``rostra init`` has written, for the commands that bring it up to date."""
+"""The directory that ``rostra init`` has written, for the commands that bring it up to date."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
 from rostra.common.admission.cluster_file import ClusterFile, read_cluster_file
 from rostra.common.admission.invitation import read_invitation
-from rostra.common.files.durable import make_folder
+from rostra.common.files.durable import make_directory
 from rostra.common.model.admission import fingerprint_of
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict
@@ -28,7 +28,7 @@ from rostra.errors import BadRequest, Conflict
 EDGE_INVITE: Final = "edge.invite"
 
 
-class SecretsFolder:
+class SecretsDirectory:
     """``api`` has the token of ``admin.env`` if the cluster knows it, and otherwise that of the flags or variables."""
 
     def __init__(self, options: Namespace) -> None:
@@ -40,7 +40,7 @@ class SecretsFolder:
         stored = (with_token(options, self._tokens.value(each)) for each in (TO_CREATE, TOKEN))
         own = next((each for each in stored if token_of(each)), None)
         self.has_token = own is not None
-        """Whether the cluster knows the token in the folder."""
+        """Whether the cluster knows the token in the directory."""
         self.api = own or Api(options)
 
     def holders(self) -> dict[str, Any]:
@@ -64,7 +64,7 @@ class SecretsFolder:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        make_folder(self.path)
+        make_directory(self.path)
         with alone(self._tokens.path.resolve()):
             yield
 

@@ -1,6 +1,7 @@
-"""Each file of a data folder, cut short, empty or all zeros, is replaced or gives a message whose advice works.
+"""Each file of a data directory, cut short, empty or all zeros, is replaced or gives a message whose advice works.
 
-Real agents write the folders. ``EXPECTED`` must have a row for each file that is found there, and so must docs/reference/data-folder.md.
+Real agents write the directories. ``EXPECTED`` must have a row for each file that is found there, and so must
+docs/reference/data-folder.md.
 """
 
 from __future__ import annotations
@@ -97,8 +98,8 @@ class Node:
         return before
 
 
-def files_in(folder: Path) -> list[str]:
-    return sorted(str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file())
+def files_in(directory: Path) -> list[str]:
+    return sorted(str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_file())
 
 
 def delete_and_set_again(node: Node, message: str, file: Path) -> None:
@@ -118,10 +119,10 @@ def name_the_id(node: Node, message: str, file: Path) -> None:
 
 
 def move_away(node: Node, message: str, file: Path) -> None:
-    """Removes the folders that the message names. A server has its cluster.json, and a client gets an invitation."""
-    (folders,) = re.findall(r"[Mm]ove the director(?:y|ies) (.*?) away", message)
-    for folder in folders.split(" and "):
-        shutil.rmtree(folder)
+    """Removes the directories that the message names. A server has its cluster.json, and a client gets an invitation."""
+    (directories,) = re.findall(r"[Mm]ove the director(?:y|ies) (.*?) away", message)
+    for directory in directories.split(" and "):
+        shutil.rmtree(directory)
     node.start(*(() if node.flags == SERVER else (f"-invite={node.site.machines[1].invite()}",)))
     if node.flags == SERVER:
         eventually(lambda: node.machine.api.get("/v1/kv/key-0?stale").is_success, SOON_S, "it has the log again")
@@ -206,7 +207,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Node]]
             eventually((node.data / "local" / "tags.json").exists, SOON_S)
         eventually(lambda: list(servers[0].data.glob("consensus/snapshots/*.snapshot")), SOON_S)
         eventually(lambda: list(servers[0].data.glob(f"{BACKUPS}.snap.age")), SOON_S)
-        shutil.copy(site.folder / "secrets" / "admin.env", servers[0].data)  # as -init writes it
+        shutil.copy(site.directory / "secrets" / "admin.env", servers[0].data)  # as -init writes it
         for node in found.values():
             node.stop()
             node.note_files()
@@ -279,7 +280,7 @@ def test_a_damaged_backup_is_refused(nodes: dict[str, Node], tmp_path: Path, how
     site = nodes["server"].site
     copy = tmp_path / "copy.snap"
     copy.write_bytes(DAMAGES[how](max(site.machines[1].data.glob(f"{BACKUPS}.snap.age")).read_bytes()))
-    done = site.machines[1].run("snapshot", "restore", f"-key-file={site.folder}/secrets/backup.key", str(copy))
+    done = site.machines[1].run("snapshot", "restore", f"-key-file={site.directory}/secrets/backup.key", str(copy))
     assert done.returncode == 1
     assert re.search("damaged or cut off|is empty|is no snapshot", done.stderr)
     assert site.machines[1].api.get("/v1/kv/key-0").is_success

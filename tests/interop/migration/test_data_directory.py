@@ -1,4 +1,4 @@
-"""Separate processes take over the data folder of a real Consul, and Consul starts on it again."""
+"""Separate processes take over the data directory of a real Consul, and Consul starts on it again."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ def registered(api: Api) -> tuple[object, ...]:
     )
 
 
-def test_separate_processes_take_the_folder_over_and_consul_gets_it_back(tmp_path_factory: pytest.TempPathFactory) -> None:
-    folder, rostra, ports = tmp_path_factory.mktemp("f"), prepared_rostra(), Ports.free(HOST)
-    data = folder / "data"
+def test_separate_processes_take_the_directory_over_and_consul_gets_it_back(tmp_path_factory: pytest.TempPathFactory) -> None:
+    directory, rostra, ports = tmp_path_factory.mktemp("f"), prepared_rostra(), Ports.free(HOST)
+    data = directory / "data"
     flags = ("-server", "-bootstrap", f"-data-dir={data}", "-hcl=performance { raft_multiplier = 1 }")
     own = agent_command(*flags, "-hcl=raft_first_index = 1000000", node="n1", host=HOST, ports=ports, program=())[1:]
 
@@ -49,11 +49,11 @@ def test_separate_processes_take_the_folder_over_and_consul_gets_it_back(tmp_pat
         register(api, "old")
         api.put("/v1/agent/maintenance?enable=true&reason=why").raise_for_status()
         on_consul = registered(api)
-        assert "a Consul agent runs on" in rostra.run(folder, "agent", *own).stderr
+        assert "a Consul agent runs on" in rostra.run(directory, "agent", *own).stderr
     before = consuls_files()
 
     with ExitStack() as running, closing(Api(consul.http_address)) as api:
-        processes = [Running(rostra, folder, [role, *own]) for role in ("local", "gateway", "catalog", "consensus", "gossip")]
+        processes = [Running(rostra, directory, [role, *own]) for role in ("local", "gateway", "catalog", "consensus", "gossip")]
         for process in processes:
             running.callback(process.kill)
         assert eventually(lambda: registered(api), LIMIT_S) == on_consul
@@ -63,7 +63,7 @@ def test_separate_processes_take_the_folder_over_and_consul_gets_it_back(tmp_pat
         on_rostra = registered(api)
     assert consuls_files() == before
 
-    assert "1 services and 3 checks" in rostra.run(folder, "move", "back", str(data)).stdout
+    assert "1 services and 3 checks" in rostra.run(directory, "move", "back", str(data)).stdout
     with running_consul(*flags, host=HOST, ports=ports) as consul, closing(Api(consul.http_address)) as api:
         assert registered(api) == on_rostra
         api.put("/v1/agent/service/deregister/new").raise_for_status()

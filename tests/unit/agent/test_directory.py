@@ -1,4 +1,4 @@
-"""The data folder belongs to its owner, and each role's part to one process."""
+"""The data directory belongs to its owner, and each role's part to one process."""
 
 from __future__ import annotations
 
@@ -13,26 +13,26 @@ from types import SimpleNamespace
 
 import pytest
 
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.errors import RostraError
 from tests.support.ports import free_port
 
 
 def test_it_is_made_for_its_owner_only(tmp_path: Path) -> None:
-    DataFolder(tmp_path / "data", ["gossip"]).release()
+    DataDirectory(tmp_path / "data", ["gossip"]).release()
     assert stat.S_IMODE((tmp_path / "data").stat().st_mode) == 0o700
 
 
-def test_what_is_no_folder_is_said_to_be_none(tmp_path: Path) -> None:
+def test_what_is_no_directory_is_said_to_be_none(tmp_path: Path) -> None:
     (tmp_path / "data").touch()
     with pytest.raises(RostraError, match="data: it is a file, not a directory"):
-        DataFolder(tmp_path / "data", [])
+        DataDirectory(tmp_path / "data", [])
 
 
 def test_one_that_was_there_keeps_its_mode(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """It may belong to another user, who alone may change it."""
     tmp_path.chmod(0o2775)
-    DataFolder(tmp_path, ["gossip"]).release()
+    DataDirectory(tmp_path, ["gossip"]).release()
     assert stat.S_IMODE(tmp_path.stat().st_mode) == 0o2775
     assert stat.S_IMODE((tmp_path / "gossip.lock").stat().st_mode) == 0o600
     assert not caplog.records
@@ -40,7 +40,7 @@ def test_one_that_was_there_keeps_its_mode(tmp_path: Path, caplog: pytest.LogCap
 
 def test_one_that_everybody_can_write_to_causes_a_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     tmp_path.chmod(0o777)
-    DataFolder(tmp_path, [])
+    DataDirectory(tmp_path, [])
     (record,) = caplog.records
     assert vars(record)["advice"] == f"chmod o-w {tmp_path}"
 
@@ -48,7 +48,7 @@ def test_one_that_everybody_can_write_to_causes_a_warning(tmp_path: Path, caplog
 def test_one_that_cannot_be_written_to_names_the_user_that_must_be_able_to(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "access", lambda *_, **__: False)
     with pytest.raises(RostraError, match=r"Permission denied: the user that rostra runs as \(\w+\) must be able to write there"):
-        DataFolder(tmp_path, [])
+        DataDirectory(tmp_path, [])
 
 
 def test_a_file_system_without_locks_is_not_another_process(
@@ -58,40 +58,40 @@ def test_a_file_system_without_locks_is_not_another_process(
         raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
 
     monkeypatch.setattr(fcntl, "flock", refuse)
-    DataFolder(tmp_path, ["gossip"]).release()
+    DataDirectory(tmp_path, ["gossip"]).release()
     (record,) = caplog.records
     assert "has no locks" in record.message
 
 
 def test_a_second_process_with_the_same_role_is_refused_by_name(tmp_path: Path) -> None:
-    first = DataFolder(tmp_path, ["gossip", "dns"])
+    first = DataDirectory(tmp_path, ["gossip", "dns"])
     with pytest.raises(RostraError, match=r"another process \(\d+\) runs the role dns on it"):
-        DataFolder(tmp_path, ["catalog", "dns"])
+        DataDirectory(tmp_path, ["catalog", "dns"])
     first.release()
-    DataFolder(tmp_path, ["dns"]).release()
+    DataDirectory(tmp_path, ["dns"]).release()
 
 
 def test_processes_with_other_roles_share_it(tmp_path: Path) -> None:
-    first, second = DataFolder(tmp_path, ["gossip"]), DataFolder(tmp_path, ["dns"])
+    first, second = DataDirectory(tmp_path, ["gossip"]), DataDirectory(tmp_path, ["dns"])
     first.release()
     second.release()
 
 
 def test_the_node_id_is_made_once(tmp_path: Path) -> None:
-    folder = DataFolder(tmp_path, [])
-    node_id = folder.node_id()
+    directory = DataDirectory(tmp_path, [])
+    node_id = directory.node_id()
     assert str(uuid.UUID(node_id)) == node_id
-    assert DataFolder(tmp_path, []).node_id() == node_id
+    assert DataDirectory(tmp_path, []).node_id() == node_id
 
 
 def test_a_broken_node_id_is_named(tmp_path: Path) -> None:
     (tmp_path / "node-id").write_text("me")
     with pytest.raises(RostraError, match="node-id: 'me' is not a UUID"):
-        DataFolder(tmp_path, []).node_id()
+        DataDirectory(tmp_path, []).node_id()
 
 
 def test_gateways_share_the_sockets_of_their_ports_and_what_waits_there(tmp_path: Path) -> None:
-    first, second = DataFolder(tmp_path, ["gateway"]), DataFolder(tmp_path, ["gateway"])
+    first, second = DataDirectory(tmp_path, ["gateway"]), DataDirectory(tmp_path, ["gateway"])
     assert [Path(each.socket("gateway")).name for each in (first, second)] == ["gateway.sock", "gateway-2.sock"]
     address = ("127.0.0.1", free_port("127.0.0.1"))
     old, new = (each.ports("gateway").port("HTTP port", *address, socket.SOCK_STREAM) for each in (first, second))
@@ -104,7 +104,7 @@ def test_gateways_share_the_sockets_of_their_ports_and_what_waits_there(tmp_path
         assert peer == client.getsockname()
         assert not second.ports("gateway").is_shared()
     with pytest.raises(RostraError, match="runs the role gateway"):
-        DataFolder(tmp_path, ["local", "gateway"])
+        DataDirectory(tmp_path, ["local", "gateway"])
     second.release()
 
 
@@ -112,13 +112,13 @@ def test_a_read_only_volume_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "access", lambda *_, **__: False)
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY))
     with pytest.raises(RostraError, match="Read-only file system"):
-        DataFolder(tmp_path, ["dns"])
+        DataDirectory(tmp_path, ["dns"])
 
 
 def test_an_unchanged_node_id_needs_no_free_space(tmp_path: Path) -> None:
-    folder, node_id = DataFolder(tmp_path, []), str(uuid.uuid4())
-    folder.node_id()
-    folder.keep_node_id(node_id)
+    directory, node_id = DataDirectory(tmp_path, []), str(uuid.uuid4())
+    directory.node_id()
+    directory.keep_node_id(node_id)
     (tmp_path / "node-id.new").mkdir()  # makes writes fail
-    folder.keep_node_id(node_id)
-    assert folder.node_id() == node_id
+    directory.keep_node_id(node_id)
+    assert directory.node_id() == node_id

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from rostra.cli.commands import secrets_folder
+from rostra.cli.commands import secrets_directory
 from rostra.cli.commands.rotate_token import TO_CREATE, TOKEN
-from rostra.cli.commands.secrets_folder import SecretsFolder, present_servers
+from rostra.cli.commands.secrets_directory import SecretsDirectory, present_servers
 
 RUNNING = ("10.0.0.1:8303", "[fd00::2]:8303")
 PEERS = ("10.0.0.1:8300", "[fd00::2]:8300", "10.0.0.3:8300")
@@ -28,7 +28,7 @@ def test_the_running_servers_take_the_place_of_an_address_that_no_server_has(gon
 
 @pytest.mark.parametrize(("accessor", "to_delete"), [("second", "first"), ("first", "")], ids=["new token", "same token"])
 def test_an_export_keeps_the_old_token_of_an_interrupted_rotation_on_record(tmp_path, monkeypatch, accessor, to_delete):
-    monkeypatch.setattr(secrets_folder, "with_token", lambda _, secret: secret)
-    monkeypatch.setattr(secrets_folder, "token_of", {"old": {"AccessorID": "first"}, "new": {"AccessorID": accessor}}.get)
+    monkeypatch.setattr(secrets_directory, "with_token", lambda _, secret: secret)
+    monkeypatch.setattr(secrets_directory, "token_of", {"old": {"AccessorID": "first"}, "new": {"AccessorID": accessor}}.get)
     (tmp_path / "admin.env").write_text(f"{TOKEN}old\n{TO_CREATE}new\n")
-    assert SecretsFolder(SimpleNamespace(arguments=[tmp_path]))._token_to_delete("new") == to_delete
+    assert SecretsDirectory(SimpleNamespace(arguments=[tmp_path]))._token_to_delete("new") == to_delete

@@ -35,9 +35,9 @@ os._exit(0)
 """
 
 
-def write_and_crash(folder: Path, environment: Mapping[str, str]) -> int:
+def write_and_crash(directory: Path, environment: Mapping[str, str]) -> int:
     """Adds ten entries. Returns how many were there."""
-    command = [sys.executable, "-c", WRITER, str(folder)]
+    command = [sys.executable, "-c", WRITER, str(directory)]
     variables = {**os.environ, "PYTHONPATH": "", **environment}
     done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stderr) == (0, "")

@@ -1,4 +1,4 @@
-"""One process writes the admission files of a data folder, and the others there wait for them."""
+"""One process writes the admission files of a data directory, and the others there wait for them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.admission.outcomes import Failures
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.peer_check import check_peer
 from rostra.common.files.locks import Taken, lock_file
 from rostra.config import Settings
@@ -24,18 +24,18 @@ log = logging.getLogger("rostra.agent")
 LOOK_S: Final = 0.1
 
 
-def has_catalogs_folder(settings: Settings) -> bool:
-    """Whether the catalog of this server uses the data folder of this process."""
+def has_catalogs_directory(settings: Settings) -> bool:
+    """Whether the catalog of this server uses the data directory of this process."""
     return not settings.admission.node_key or ("catalog" in settings.roles.run and not settings.roles.observer)
 
 
 @contextmanager
 def only_writer(settings: Settings) -> Iterator[None]:
-    """Raises ``RostraError`` if another process writes the admission files of this folder. Without a key file, only gossip does."""
+    """Raises ``RostraError`` if another process writes the admission files of this directory. Without a key file, only gossip does."""
     if not (settings.admission.node_key and settings.writes_admission_files):
         yield
         return
-    data = DataFolder(Path(settings.server.data_dir), ()).path
+    data = DataDirectory(Path(settings.server.data_dir), ()).path
     try:
         lock = lock_file(data / "admission.lock")
     except Taken as owner:
@@ -48,19 +48,19 @@ def only_writer(settings: Settings) -> Iterator[None]:
 
 async def wait_for_files(settings: Settings, last: Path) -> None:
     """Returns when a process without gossip can start. ``last`` is the file that the process with gossip writes last. Raises
-    ``RostraError`` if that process turns out to have another data folder."""
+    ``RostraError`` if that process turns out to have another data directory."""
     needs_files = settings.tls.internal_rpc.renews_itself  # else the process has a certificate, and reads the files when they come
     serves_clients = not SERVER_ROLES.isdisjoint(settings.roles.run) and not settings.roles.observer
     if _exists(last) or not (needs_files or serves_clients):
         return
     log.info("waiting for the process with gossip, which admits the node", extra={"folder": last.parent})
-    await _require_shared_folder(settings, last)
+    await _require_shared_directory(settings, last)
     while needs_files and not _exists(last):  # noqa: ASYNC110
         await asyncio.sleep(LOOK_S)
 
 
-async def _require_shared_folder(settings: Settings, last: Path) -> None:
-    """An address proves nothing, because containers share a volume. But gossip locks its folder before it opens its door."""
+async def _require_shared_directory(settings: Settings, last: Path) -> None:
+    """An address proves nothing, because containers share a volume. But gossip locks its directory before it opens its door."""
     data, failures = Path(settings.server.data_dir), Failures("no process with gossip uses the data directory of this one")
     doors = on_tcp(settings.roles.gossip)
     while True:

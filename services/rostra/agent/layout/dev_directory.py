@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from rostra.agent.folder import DataFolder
+from rostra.agent.directory import DataDirectory
 from rostra.common.files.locks import Taken, lock_file
 from rostra.config import Settings
 from rostra.config.layouts.dev_node import ACL_MARKER
@@ -23,14 +23,14 @@ from rostra.errors import RostraError
 log = logging.getLogger("rostra.agent")
 
 
-def open_dev_folder(settings: Settings, cleanup: ExitStack) -> DataFolder | None:
+def open_dev_directory(settings: Settings, cleanup: ExitStack) -> DataDirectory | None:
     """Joins the directory until ``cleanup`` closes. Returns None for a gossip process that cannot use it: gossip needs no other role,
     and several can run on one host."""
     path = Path(settings.roles.dev_dir)
     try:
         with ExitStack() as attempt:
             attempt.enter_context(_shared(path))
-            folder = DataFolder(path, settings.roles.run)
+            directory = DataDirectory(path, settings.roles.run)
             if settings.acl.enabled and not settings.acl.report_only:
                 with suppress(FileExistsError):
                     os.mkfifo(path / ACL_MARKER, 0o600)  # cleaners that ignore the lock delete only regular files
@@ -40,7 +40,7 @@ def open_dev_folder(settings: Settings, cleanup: ExitStack) -> DataFolder | None
             raise
         log.warning("other -dev processes will not find this one automatically", extra={"reason": error})
         return None
-    return folder
+    return directory
 
 
 @contextmanager

@@ -1,0 +1,34 @@
+"""Where rostra's files are in a data directory that a Consul agent has used.
+
+Both programs have the files ``node-id``, ``acl-tokens.json``, ``acl-bootstrap-reset`` and ``raft/peers.json``, and change or remove them.
+So rostra keeps all of its files in a directory of its own, and Consul can start on the data directory again.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+OWN: Final = "rostra-data"
+_ROLES: Final = ("gossip", "consensus", "local")
+
+
+def own_directory(data_dir: str) -> str:
+    """Returns the directory for rostra's files: ``data_dir``, or ``OWN`` in it if it is or was Consul's. A directory that has rostra's
+    files beside Consul's stays as it is, because version 0.2.0 used it in this way."""
+    own = os.path.join(data_dir, OWN)
+    if os.path.isdir(own):
+        return own
+    is_used = any(os.path.lexists(os.path.join(data_dir, name)) for role in _ROLES for name in (role, f"{role}.lock"))
+    return own if is_consuls(Path(data_dir)) and not is_used else data_dir
+
+
+def is_consuls(directory: Path) -> bool:
+    """Whether a Consul agent has run on the directory."""
+    return os.path.isdir(directory / "serf")
+
+
+def is_in_consuls(directory: Path) -> bool:
+    """Whether ``directory`` is rostra's part of a data directory that still has Consul's files."""
+    return directory.name == OWN and is_consuls(directory.parent)
