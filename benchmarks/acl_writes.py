@@ -22,7 +22,7 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 import fleet_data as data
 from fleet import CONNECTIONS, turns
 from fleet_cluster import process_cpu_s
-from fleet_load import Door, Http, Sender, senders
+from fleet_load import Http, Listener, Sender, senders
 
 from tests.process.deploy.previous import commit_of, prepared_version
 from tests.process.harness.etcd import Etcd
@@ -51,8 +51,8 @@ async def sample(fleet: Fleet, node: Node, request: Callable[[int], Http], round
         for each in requests:
             await sender.ask(each)
 
-    door = Door(node.bound, node.ports.http, 0, node.ports.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-    async with senders(door, CONNECTIONS) as opened:
+    listener = Listener(node.bound, node.ports.http, 0, node.ports.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    async with senders(listener, CONNECTIONS) as opened:
         started, before_s = time.perf_counter(), sum(map(process_cpu_s, pids))
         await asyncio.gather(*map(send, opened))
         return WRITES / (time.perf_counter() - started), sum(map(process_cpu_s, pids)) - before_s

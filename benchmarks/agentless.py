@@ -26,7 +26,7 @@ import psutil
 import rows
 import uvloop
 from fleet_data import http
-from fleet_load import Connection, Door, WrongAnswer
+from fleet_load import Connection, Listener, WrongAnswer
 from rows import Row
 from timed_agent import Clock
 
@@ -63,7 +63,7 @@ class Cluster:
                 self.servers.append(site.first(name))
         site.program = program or this_rostra()
         self.replicas = [self._start_replica(name) for name in replicas]
-        self.doors = [self.door(each) for each in self.replicas]
+        self.listeners = [self.listener(each) for each in self.replicas]
         eventually(lambda: len(self.servers[0].voters()) == len(self.servers), LIMIT_S, "all servers vote")
         rules = 'service_prefix "app-" { policy = "write" }'
         api = self.servers[0].api
@@ -83,8 +83,8 @@ class Cluster:
         eventually(lambda: replica.api.get("/v1/status/leader").json(), LIMIT_S, f"replica {name} serves")
         return replica
 
-    def door(self, machine: Machine) -> Door:
-        return Door(machine.host, self._site.ports.http, 0, 0, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    def listener(self, machine: Machine) -> Listener:
+        return Listener(machine.host, self._site.ports.http, 0, 0, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
 
     def leader(self) -> Machine:
         running = [each for each in self.servers if each.processes[-1].is_running]
@@ -99,7 +99,7 @@ class Cluster:
 
     async def restore(self) -> None:
         """Takes a backup and restores it."""
-        connection = await Connection.open(self.door(self.leader()))
+        connection = await Connection.open(self.listener(self.leader()))
         backup = await connection.ask(http("GET", "/v1/snapshot", token=self._site.token))
         await connection.ask(http("PUT", "/v1/snapshot", backup.body, token=self._site.token))
         connection.transport.close()
@@ -114,7 +114,7 @@ class Instances:
         self.acknowledged = 0
         self.failed = 0
         self._token = cluster.token
-        self._pools = itertools.cycle([(door, deque[Connection]()) for door in cluster.doors])
+        self._pools = itertools.cycle([(listener, deque[Connection]()) for listener in cluster.listeners])
 
     async def register(self, ttl_s: int = TTL_S) -> None:
         numbers = iter(range(self.count))
@@ -149,10 +149,10 @@ class Instances:
     async def put(self, number: int, path: str, body: object = b"") -> None:
         """Sends a request of an instance to the next replica."""
         request = http("PUT", f"/v1/agent/{path}", body, token=self._token, headers=f"X-Forwarded-For: {FIRST_ADDRESS + number}\r\n")
-        door, idle = next(self._pools)
+        listener, idle = next(self._pools)
         while idle and idle[-1].transport.is_closing():
             idle.pop()
-        connection = idle.pop() if idle else await Connection.open(door)
+        connection = idle.pop() if idle else await Connection.open(listener)
         try:
             await connection.ask(request)
         finally:

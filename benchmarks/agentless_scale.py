@@ -196,7 +196,7 @@ class Phases:
         await self._steady()
         async with self._phase("snapshot"):
             leader = await asyncio.to_thread(cluster.leader)
-            connection = await Connection.open(cluster.door(leader))
+            connection = await Connection.open(cluster.listener(leader))
             await connection.ask(http("GET", "/v1/snapshot", token=leader.site.token))
             await asyncio.sleep(2 * TTL_S)
         async with self._phase("redeployment"):

@@ -23,9 +23,9 @@ SETTLE_S: Final = 5.0
 
 async def watch(cluster: Cluster, number: int) -> asyncio.Future[Answer]:
     """Each service's watchers have their own address, because one address has too few ports."""
-    door, token, path = cluster.doors[0], cluster.servers[0].site.token, f"/v1/health/service/app-{number % SERVICES}"
+    listener, token, path = cluster.listeners[0], cluster.servers[0].site.token, f"/v1/health/service/app-{number % SERVICES}"
     source = (str(FIRST_ADDRESS + number % SERVICES), 0)
-    _, connection = await asyncio.get_running_loop().create_connection(Connection, door.host, door.http, local_addr=source)
+    _, connection = await asyncio.get_running_loop().create_connection(Connection, listener.host, listener.http, local_addr=source)
     first = await connection.ask(http("GET", path, token=token))
     return connection.exchange(http("GET", f"{path}?index={first.log_index}&wait=10m", token=token))
 

@@ -17,7 +17,7 @@ import uvloop
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.gossip import GossipStatus, MemberEvent, Members
@@ -93,15 +93,15 @@ async def serve(number: int, servers: Sequence[str], directory: Path, *, expect:
     address, handlers = servers[number - 1], Handlers()
     role = on_etcd(identity, servers, address, etcd) if etcd else on_raft(identity, servers, address, directory, expect, handlers)
     handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, role.servicer)
-    door = Door("server port", [address], handlers, {})
+    listener = GrpcListener("server port", [address], handlers, {})
     await role.start()
-    await door.start()
+    await listener.start()
     running = asyncio.ensure_future(role.run())
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, running.cancel)
     try:
         await running
     except asyncio.CancelledError:
-        await door.stop()
+        await listener.stop()
 
 
 def main() -> None:

@@ -110,7 +110,7 @@ async def _costs_s(nodes: Sequence[Node], requests: Sequence[Http], connections:
     clock = asyncio.get_running_loop().time
     began, before_s = clock(), [node.cpu_s() for node in nodes]
     for node in nodes:
-        await send_all(node.door, iter(requests), connections)
+        await send_all(node.listener, iter(requests), connections)
     await asyncio.sleep(layouts.SETTLE_S)
     elapsed_s, after_s = clock() - began, [node.cpu_s() for node in nodes]
     await asyncio.sleep(layouts.SETTLE_S)
@@ -132,7 +132,7 @@ async def mixed(nodes: Sequence[Node]) -> Figures:
 async def dns_memory(nodes: Sequence[Node]) -> Figures:
     backup = large_catalog.backup_file(large_catalog.Size(keys=0))
     for node in nodes:
-        await store_all(node.door, iter([data.http("PUT", "/v1/snapshot", backup, token="")]), 1)
+        await store_all(node.listener, iter([data.http("PUT", "/v1/snapshot", backup, token="")]), 1)
     await layouts.until_quiet(nodes)
     place = COMMANDS[CONTAINERS].index("dns")
     return {("memory of DNS at 100,000 instances", "MB"): [[memory_mb(node.processes[place])] for node in nodes]}

@@ -18,7 +18,7 @@ from typing import Final
 
 import fleet_data as data
 from fleet_cluster import Fleet, processor_s
-from fleet_load import Connection, Door, Http, Request, Sender, send_all, senders, watch
+from fleet_load import Connection, Http, Listener, Request, Sender, send_all, senders, watch
 from fleet_operations import Draw, Names, Traffic, unasked_names, watched, with_gzip
 
 REST_S: Final = 3.0
@@ -66,14 +66,14 @@ async def prepare(side: Side) -> None:
     """Creates a session for each 100 keys, passes each TTL check, uses each token, and measures the rest."""
     fleet, traffic = side.fleet, side.traffic()
     creations = (traffic.create_session() for _ in range(data.KEYS // 100))
-    await send_all(fleet.door(), creations, CONNECTIONS, lambda answer: side.sessions.append(json.loads(answer.body)["ID"]))
+    await send_all(fleet.listener(), creations, CONNECTIONS, lambda answer: side.sessions.append(json.loads(answer.body)["ID"]))
     passes = (traffic.http("PUT", f"/v1/agent/check/pass/service:local-{number}") for number in range(data.TTL_CHECKS))
-    await send_all(fleet.door(), passes, CONNECTIONS)  # after a restart, Consul's client has only such checks as passing
+    await send_all(fleet.listener(), passes, CONNECTIONS)  # after a restart, Consul's client has only such checks as passing
     if fleet.access:  # the agents of a fleet have seen its tokens before
-        for door in (fleet.door(), fleet.door(of_leader=True)):
-            await send_all(door, (traffic.read_key(token % data.TEAMS, token=token) for token in range(data.TOKENS)), CONNECTIONS)
+        for listener in (fleet.listener(), fleet.listener(of_leader=True)):
+            await send_all(listener, (traffic.read_key(token % data.TEAMS, token=token) for token in range(data.TOKENS)), CONNECTIONS)
             reads = (traffic.http("GET", "/v1/health/service/consul", token=token) for token in range(data.TOKENS))
-            await send_all(door, reads, CONNECTIONS)  # at rostra's servers, a key does not introduce its token to the gateway
+            await send_all(listener, reads, CONNECTIONS)  # at rostra's servers, a key does not introduce its token to the gateway
     await wait_until_idle(side)
 
 
@@ -107,9 +107,9 @@ async def _uses_leader(side: Side) -> bool:
     fleet = side.fleet
     read = data.http("GET", f"/v1/kv/{data.key(0)}?stale", token=fleet.agents[0].token)
     before = {agent.host: processor_s(agent) for agent in fleet.agents[:SERVERS]}
-    await send_all(fleet.door(), itertools.repeat(read, 100), 1)
+    await send_all(fleet.listener(), itertools.repeat(read, 100), 1)
     busiest = max(fleet.agents[:SERVERS], key=lambda agent: processor_s(agent) - before[agent.host])
-    return busiest.host == fleet.door(of_leader=True).host
+    return busiest.host == fleet.listener(of_leader=True).host
 
 
 def turns(count: int, rounds: int = ROUNDS) -> Iterator[tuple[int, int]]:
@@ -118,7 +118,7 @@ def turns(count: int, rounds: int = ROUNDS) -> Iterator[tuple[int, int]]:
 
 
 @asynccontextmanager
-async def watchers(side: Side, door: Door) -> AsyncIterator[None]:
+async def watchers(side: Side, listener: Listener) -> AsyncIterator[None]:
     """The blocking queries of the mix. At the end, a change of each watched name answers them. Closing their connections is not enough:
     Consul keeps such queries for minutes, and the writes of later rows would pay for their answers."""
     traffic, starting, ending = side.traffic(), asyncio.Semaphore(CONNECTIONS), asyncio.Event()
@@ -129,26 +129,26 @@ async def watchers(side: Side, door: Door) -> AsyncIterator[None]:
                 token = traffic.draw(data.TOKENS // data.TEAMS) * data.TEAMS + number % data.TEAMS
                 after = partial(lambda read, number, token, index: read(number, f"?index={index}", token), read, number, token)
                 await starting.acquire()
-                group.create_task(watch(door, after, starting.release, ending))
+                group.create_task(watch(listener, after, starting.release, ending))
         for _ in range(CONNECTIONS):  # until the last ones have their first answer
             await starting.acquire()
         yield
         ending.set()
         writes = [traffic.change_instance(number=number) for number in set(services)] + [traffic.write_key(key) for key in set(keys)]
-        await send_all(door, iter(writes), CONNECTIONS)
+        await send_all(listener, iter(writes), CONNECTIONS)
 
 
 @asynccontextmanager
-async def changes(side: Side, door: Door) -> AsyncIterator[None]:
+async def changes(side: Side, listener: Listener) -> AsyncIterator[None]:
     """The changes of the large service."""
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(_keep_changing(door, side.traffic()))
+        task = group.create_task(_keep_changing(listener, side.traffic()))
         yield
         task.cancel()
 
 
-async def _keep_changing(door: Door, traffic: Traffic) -> None:
-    connection, next_at = await Connection.open(door), time.monotonic()
+async def _keep_changing(listener: Listener, traffic: Traffic) -> None:
+    connection, next_at = await Connection.open(listener), time.monotonic()
     try:
         while True:
             await connection.ask(traffic.change_instance("changing"))
@@ -169,7 +169,7 @@ class Case:
     at_leader: bool = False
     uniform: bool = False
     connections: int = CONNECTIONS
-    background: Callable[[Side, Door], AbstractAsyncContextManager[None]] = lambda side, door: nullcontext()
+    background: Callable[[Side, Listener], AbstractAsyncContextManager[None]] = lambda side, listener: nullcontext()
     """Runs during each sample."""
     is_watched: bool = False
     """Whether the blocking queries of the mix are open during the row."""
@@ -190,9 +190,9 @@ class Case:
     def _traffic(self, side: Side) -> Traffic:
         return side.traffic(uniform=self.uniform or self.rate)
 
-    async def _measure(self, side: Side, requests: Iterator[Request], door: Door | None = None) -> float:
-        door = door or side.fleet.door(of_leader=self.rate or self.at_leader)
-        async with self.background(side, door), senders(door, self.connections) as opened:
+    async def _measure(self, side: Side, requests: Iterator[Request], listener: Listener | None = None) -> float:
+        listener = listener or side.fleet.listener(of_leader=self.rate or self.at_leader)
+        async with self.background(side, listener), senders(listener, self.connections) as opened:
             await asyncio.gather(*(sender.ask(_GREETING) for sender in opened))  # the agent has accepted each connection
             began, used_s = time.monotonic(), side.fleet.processor_s()
             count = sum(await asyncio.gather(*(self._send(sender, requests) for sender in opened)))
@@ -248,12 +248,12 @@ class EarlyDns(Case):
 
     async def sample(self, side: Side, round_number: int, seconds: float) -> float:
         part, server = divmod(round_number, SERVERS)
-        door, traffic = side.fleet.door_at(side.fleet.agents[server].host), side.traffic()
+        listener, traffic = side.fleet.listener_at(side.fleet.agents[server].host), side.traffic()
         questions = [traffic.dns(number) for number in range(part, data.SERVICES, ROUNDS // SERVERS)]
         traffic.rng.shuffle(questions)
-        await send_all(door, iter(questions * (self.before - side.dns_passes[round_number])), self.connections)
+        await send_all(listener, iter(questions * (self.before - side.dns_passes[round_number])), self.connections)
         side.dns_passes[round_number] = self.before + self.passes
-        return await self._measure(side, iter(questions * self.passes), door)
+        return await self._measure(side, iter(questions * self.passes), listener)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -263,12 +263,12 @@ class Warm(Case):
     reads: Sequence[Draw]
 
     async def warm_up(self, side: Side, seconds: float) -> None:
-        door = side.fleet.door(of_leader=self.rate)
+        listener = side.fleet.listener(of_leader=self.rate)
         for read in self.reads:
             known = _known()
             traffic = side.traffic(Names(*(itertools.cycle(range(count)) for count in known)), uniform=True)
             count = known[0] if read in (Traffic.dns, Traffic.health) else known[1]
-            await send_all(door, map(read, itertools.repeat(traffic, WARM_AFTER * count)), self.connections)
+            await send_all(listener, map(read, itertools.repeat(traffic, WARM_AFTER * count)), self.connections)
         await super().warm_up(side, seconds)
 
     def _traffic(self, side: Side) -> Traffic:
@@ -371,7 +371,7 @@ async def compare(case: Case, sides: Sequence[Side], seconds: float) -> list[lis
                 await keep_at_leader(side, case.consul_settings)
         await asyncio.gather(*(case.warm_up(side, seconds) for side in sides))
         for side in sides if case.is_watched else ():
-            await stack.enter_async_context(watchers(side, side.fleet.door()))
+            await stack.enter_async_context(watchers(side, side.fleet.listener()))
         for number, which in turns(len(sides)):
             samples[which].append(await case.sample(sides[which], number, seconds))
     return samples

@@ -19,7 +19,7 @@ from typing import Final
 import fleet_data as data
 import psutil
 import uvloop
-from fleet_load import Door, Http, store_all
+from fleet_load import Http, Listener, store_all
 from http_agents import Program
 
 from tests.support.consul import Agent, running_consul
@@ -54,12 +54,12 @@ class Fleet:
     def name(self) -> str:
         return self.program.name
 
-    def door(self, of_leader: bool = False) -> Door:
+    def listener(self, of_leader: bool = False) -> Listener:
         host = self.agents[0].get("/v1/status/leader").partition(":")[0] if of_leader else self.agents[-1].host
-        return self.door_at(host)
+        return self.listener_at(host)
 
-    def door_at(self, host: str) -> Door:
-        return Door(host, PORTS.http, HTTPS, PORTS.dns, self.tls)
+    def listener_at(self, host: str) -> Listener:
+        return Listener(host, PORTS.http, HTTPS, PORTS.dns, self.tls)
 
     def processor_s(self) -> float:
         """Of all agents together."""
@@ -120,7 +120,7 @@ def running_fleet(program: Program, directory: Path, network: str, stages: Stage
             for name, requests in stages():
                 if access or name not in data.ACCESS_STAGES:
                     began = time.monotonic()
-                    uvloop.run(asyncio.wait_for(store_all(fleet.door(of_leader=name != "checks"), requests, 8), STAGE_S))
+                    uvloop.run(asyncio.wait_for(store_all(fleet.listener(of_leader=name != "checks"), requests, 8), STAGE_S))
                     print(f"{program.name}: stored {name} in {time.monotonic() - began:.0f} s", flush=True)
             filled.touch()
         queries = data.QUERIES if stages is data.stages else 0

@@ -74,7 +74,7 @@ async def at_fixed_rate(sides: Sequence[Side], seconds: float) -> list[Samples]:
         opened = []
         for side in sides:
             await keep_at_leader(side)
-            opened.append(await stack.enter_async_context(senders(side.fleet.door(), CONNECTIONS)))
+            opened.append(await stack.enter_async_context(senders(side.fleet.listener(), CONNECTIONS)))
         for _, which in turns(len(sides)):
             side = sides[which]
             traffic = side.traffic()
@@ -95,7 +95,7 @@ async def failure_to_dns_ms(sides: Sequence[Side], others: Sequence[Agent]) -> S
         await keep_at_leader(side)
     for number, which in turns(len(sides)):
         fleet, traffic, service = sides[which].fleet, sides[which].traffic(), f"local-{number}"
-        async with senders(fleet.door(), 1) as (owner,), senders(fleet.door_at(others[which].host), 1) as (asker,):
+        async with senders(fleet.listener(), 1) as (owner,), senders(fleet.listener_at(others[which].host), 1) as (asker,):
             for _ in range(WARM_AFTER):
                 await _until_dns(asker, service, is_listed=True)
             began = time.monotonic()
@@ -125,9 +125,9 @@ async def one_change(sides: Sequence[Side], query: str) -> list[Samples]:
         connections: list[list[Connection]] = [[] for _ in sides]
         for side, own in zip(sides, connections, strict=True):
             await keep_at_leader(side)
-            door = side.fleet.door()
+            listener = side.fleet.listener()
             for _ in range(WATCHERS):
-                own.append(await Connection.open(door))
+                own.append(await Connection.open(listener))
                 stack.callback(own[-1].transport.close)
         for _, which in turns(len(sides), CHANGES):
             cost_ms, wait_ms = await _wake(sides[which], connections[which], query)
@@ -148,7 +148,7 @@ async def _wake(side: Side, connections: Sequence[Connection], query: str) -> tu
                 return
             index = answer.log_index
 
-    async with senders(side.fleet.door(), 1) as (writer,):
+    async with senders(side.fleet.listener(), 1) as (writer,):
         index = (await writer.kept.ask(traffic.health(WATCHED, f"?{query}index=0", token=0))).log_index
         async with asyncio.TaskGroup() as group:
             for connection in connections:

@@ -84,7 +84,7 @@ def _servers(side: Side) -> list[Agent]:
     servers = side.fleet.agents[:SERVERS]
     if not side.is_consul:
         return servers
-    leader = side.fleet.door(of_leader=True).host
+    leader = side.fleet.listener(of_leader=True).host
     return [server for server in servers if server.host == leader] * SERVERS
 
 
@@ -92,7 +92,7 @@ async def _cost_ms(side: Side, asked: Agent, reads: Sequence[ListRead]) -> float
     """Of the servers and of the agent that is asked, or else of the fleet's client."""
     fleet = side.fleet
     counted = fleet.agents if asked in fleet.agents else [*fleet.agents[:SERVERS], asked]
-    async with senders(fleet.door_at(asked.host), 1) as (sender,):
+    async with senders(fleet.listener_at(asked.host), 1) as (sender,):
         await sender.ask(data.http("GET", "/v1/status/leader", token=asked.token))
         began, used_s = time.monotonic(), sum(map(processor_s, counted))
         answers = [await sender.kept.ask(data.http("GET", read.target, token=asked.token)) for read in reads]

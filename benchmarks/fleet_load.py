@@ -37,7 +37,7 @@ Request = Http | Dns
 
 
 @dataclass(frozen=True)
-class Door:
+class Listener:
     """Where an agent listens."""
 
     host: str
@@ -70,9 +70,9 @@ class Connection(asyncio.Protocol):
         self._is_compressed = False
 
     @staticmethod
-    async def open(door: Door, *, secure: bool = False) -> Connection:
-        port, tls = (door.https, door.tls) if secure else (door.http, None)
-        return (await asyncio.get_running_loop().create_connection(Connection, door.host, port, ssl=tls))[1]
+    async def open(listener: Listener, *, secure: bool = False) -> Connection:
+        port, tls = (listener.https, listener.tls) if secure else (listener.http, None)
+        return (await asyncio.get_running_loop().create_connection(Connection, listener.host, port, ssl=tls))[1]
 
     def exchange(self, request: Http) -> asyncio.Future[Answer]:
         """Returns the response, unchecked."""
@@ -121,8 +121,8 @@ class Resolver(asyncio.DatagramProtocol):
     _number = 0
 
     @staticmethod
-    async def open(door: Door, stack: AsyncExitStack) -> Resolver:
-        transport, resolver = await asyncio.get_running_loop().create_datagram_endpoint(Resolver, remote_addr=(door.host, door.dns))
+    async def open(listener: Listener, stack: AsyncExitStack) -> Resolver:
+        transport, resolver = await asyncio.get_running_loop().create_datagram_endpoint(Resolver, remote_addr=(listener.host, listener.dns))
         stack.callback(transport.close)
         resolver.transport = transport
         return resolver
@@ -152,7 +152,7 @@ class Resolver(asyncio.DatagramProtocol):
 class Sender:
     """An open HTTP connection and a UDP socket to one agent."""
 
-    door: Door
+    listener: Listener
     kept: Connection
     resolver: Resolver
 
@@ -163,7 +163,7 @@ class Sender:
             return None
         if not request.alone:
             return await self.kept.ask(request)
-        connection = await Connection.open(self.door, secure=request.secure)
+        connection = await Connection.open(self.listener, secure=request.secure)
         try:
             return await connection.ask(request)
         finally:
@@ -181,31 +181,33 @@ class Sender:
 
 
 @asynccontextmanager
-async def senders(door: Door, count: int) -> AsyncIterator[list[Sender]]:
+async def senders(listener: Listener, count: int) -> AsyncIterator[list[Sender]]:
     async with AsyncExitStack() as stack:
         opened = []
         for _ in range(count):
-            kept = await Connection.open(door)
+            kept = await Connection.open(listener)
             stack.callback(kept.transport.close)
-            opened.append(Sender(door, kept, await Resolver.open(door, stack)))
+            opened.append(Sender(listener, kept, await Resolver.open(listener, stack)))
         yield opened
 
 
-async def send_all(door: Door, requests: Iterator[Request], connections: int, answered: Callable[[Answer], None] | None = None) -> int:
+async def send_all(
+    listener: Listener, requests: Iterator[Request], connections: int, answered: Callable[[Answer], None] | None = None
+) -> int:
     """Returns how many were answered."""
 
     async def send() -> int:
-        async with senders(door, 1) as (sender,):
+        async with senders(listener, 1) as (sender,):
             return await sender.send(requests, answered)
 
     return sum(await asyncio.gather(*(send() for _ in range(connections))))
 
 
-async def store_all(door: Door, requests: Iterator[Http], connections: int) -> None:
+async def store_all(listener: Listener, requests: Iterator[Http], connections: int) -> None:
     """Like ``send_all``, but repeats a request that fails, as one may during an election or on a busy machine."""
 
     async def store() -> None:
-        connection = await Connection.open(door)
+        connection = await Connection.open(listener)
         for request in requests:
             for attempts_left in reversed(range(STORE_ATTEMPTS)):
                 try:
@@ -216,15 +218,15 @@ async def store_all(door: Door, requests: Iterator[Http], connections: int) -> N
                         raise
                     connection.transport.close()
                     await asyncio.sleep(1)
-                    connection = await Connection.open(door)
+                    connection = await Connection.open(listener)
         connection.transport.close()
 
     await asyncio.gather(*(store() for _ in range(connections)))
 
 
-async def watch(door: Door, request_after: Callable[[int], Http], parked: Callable[[], None], ending: asyncio.Event) -> None:
+async def watch(listener: Listener, request_after: Callable[[int], Http], parked: Callable[[], None], ending: asyncio.Event) -> None:
     """Repeats a blocking query with the index of the last answer. Returns at the first answer after ``ending`` is set."""
-    connection = await Connection.open(door)
+    connection = await Connection.open(listener)
     try:
         index = (await connection.ask(request_after(0))).log_index
         parked()

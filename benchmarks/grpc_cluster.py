@@ -41,11 +41,11 @@ def any_token() -> int:
 
 
 def leader(side: Side) -> str:
-    return side.fleet.door(of_leader=True).host
+    return side.fleet.listener(of_leader=True).host
 
 
 def client(side: Side) -> str:
-    return side.fleet.door().host
+    return side.fleet.listener().host
 
 
 def server_cpu_s(fleet: Fleet) -> float:
@@ -68,7 +68,7 @@ async def https_connections(stack: AsyncExitStack, side: Side, host: str, count:
     connections = []
 
     async def connect() -> None:
-        connection = await Connection.open(side.fleet.door_at(host), secure=True)
+        connection = await Connection.open(side.fleet.listener_at(host), secure=True)
         stack.callback(connection.transport.abort)
         await connection.ask(data.http("GET", "/v1/status/leader"))
         connections.append(connection)

@@ -23,7 +23,7 @@ class GrpcList(NamedTuple):
     compared: bool = False
 
     async def items(self, server: Server) -> int:
-        async with grpc.aio.insecure_channel(f"{server.door.host}:{PORTS.grpc}") as channel:
+        async with grpc.aio.insecure_channel(f"{server.listener.host}:{PORTS.grpc}") as channel:
             return sum([length async for length in self.lengths(channel)])
 
 

@@ -139,11 +139,11 @@ async def steady_requests(servers: Sequence[Server], size: Size, draws: Sequence
         while not has_ended.is_set():
             request, began = draw(size, chance), time.monotonic()
             try:
-                await asyncio.wait_for(send_all(server.door, iter([request]), 1), SMALL_S)
+                await asyncio.wait_for(send_all(server.listener, iter([request]), 1), SMALL_S)
             except FAILURES as error:
                 tally.failed += 1
                 if tally.failed.bit_count() == 1:
-                    print(f"failed request {tally.failed}, {draw.__name__} at {server.door.host}: {error!r}", flush=True)
+                    print(f"failed request {tally.failed}, {draw.__name__} at {server.listener.host}: {error!r}", flush=True)
             tally.waits_ms.append((time.monotonic() - began) * 1000)
             await asyncio.sleep(PAUSE_S)
 

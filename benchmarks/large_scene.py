@@ -41,7 +41,7 @@ def play(servers: Sequence[Server], size: Size, scale: float) -> Iterator[Row]:
 async def _long_work(servers: Sequence[Server], size: Size) -> tuple[Tally, int]:
     """Returns the small requests, and the number of lists that were not answered."""
     address = servers[0].agent.get("/v1/status/leader")
-    leader = next(server for server in servers if address.startswith(f"{server.door.host}:"))
+    leader = next(server for server in servers if address.startswith(f"{server.listener.host}:"))
     async with steady_requests(servers, size, [*READS, write_key]) as tally:
         began = time.time()
         for server in servers:

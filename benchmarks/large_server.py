@@ -16,7 +16,7 @@ from typing import Final
 import psutil
 from fleet_cluster import HTTPS, PORTS, processor_s
 from fleet_data import http
-from fleet_load import Answer, Connection, Door, Http
+from fleet_load import Answer, Connection, Http, Listener
 from http_agents import Program
 from large_catalog import key_name
 from timed_agent import Clock
@@ -56,7 +56,9 @@ class Server:
     def __init__(self, program: Program, directory: Path, network: str, number: int) -> None:
         self.name = program.name
         self.is_ours = program.name == "rostra"
-        self.door = Door(f"{network}.{program.hosts + number}", PORTS.http, HTTPS, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        self.listener = Listener(
+            f"{network}.{program.hosts + number}", PORTS.http, HTTPS, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        )
         self._node = f"{program.name}-{number}"
         self._directory = directory / self._node
         self._filled = directory / f"{self._node}-filled"
@@ -87,10 +89,10 @@ class Server:
         if self._filled.exists():
             shutil.copytree(self._filled, self._directory, ignore=shutil.ignore_patterns("*.sock"))
         self._directory.mkdir(parents=True, exist_ok=True)
-        flags = [*SETTINGS, f"-data-dir={self._directory / 'data'}", f"-retry-join={join.door.host}" if join else "-bootstrap", *more]
+        flags = [*SETTINGS, f"-data-dir={self._directory / 'data'}", f"-retry-join={join.listener.host}" if join else "-bootstrap", *more]
         if backup_every_s:
             flags += [f"-backup-to={self._directory / 'backups'}", f'-hcl=backup {{ interval = "{backup_every_s}s" }}']
-        running = running_consul(*flags, node=self._node, host=self.door.host, ports=PORTS, ready=None, program=self._command)
+        running = running_consul(*flags, node=self._node, host=self.listener.host, ports=PORTS, ready=None, program=self._command)
         self._agent = self._running.enter_context(running)
 
     def stop(self) -> None:
@@ -100,7 +102,7 @@ class Server:
         """Waits until the answer is not empty."""
         eventually(lambda: not self.is_running or self.agent.get(target), START_S, f"{self._node} answers {target}")
         if not self.is_running:
-            raise RuntimeError(f"{self._node} has exited; is the address {self.door.host} in use?")
+            raise RuntimeError(f"{self._node} has exited; is the address {self.listener.host} in use?")
 
     def wait_for_data(self) -> None:
         self.wait_for(f"/v1/kv/{key_name(0)}?consistent")
@@ -121,7 +123,7 @@ class Server:
 
     async def ask(self, request: Http) -> Answer:
         """Sends the request on a new connection."""
-        connection = await Connection.open(self.door)
+        connection = await Connection.open(self.listener)
         try:
             return await asyncio.wait_for(connection.ask(request), LONG_S)
         finally:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from fleet_cluster import PORTS, START_S, memory_mb, processor_s
-from fleet_load import Door
+from fleet_load import Listener
 from http_agents import NO_CONNECTION_LIMIT, Program
 from row_names import CONTAINERS, ONE_PROCESS, PAIRED, REPLICA, SEPARATE
 
@@ -33,7 +33,7 @@ class Node:
     """All processes of a layout. The last one serves HTTP."""
 
     processes: list[Agent]
-    door: Door
+    listener: Listener
 
     def cpu_s(self) -> float:
         return sum(map(processor_s, self.processes))
@@ -68,7 +68,7 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
             words = [f"-retry-join={server}"] if is_consul else ["-roles=dns,gateway", f"-servers={server}"]
             processes.append(start("edge", edge, "agent", *words))
             eventually(lambda: processes[-1].get("/v1/catalog/nodes"), START_S, f"the second process of {program.name} serves")
-        yield Node(processes, Door(processes[-1].host, PORTS.http, 0, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)))
+        yield Node(processes, Listener(processes[-1].host, PORTS.http, 0, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)))
 
 
 def _create_volume(path: Path) -> None:

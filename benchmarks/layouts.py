@@ -120,15 +120,15 @@ CASES: Final = (
 async def fill(node: Node) -> None:
     hosts = ({"Node": {"Verb": "set", "Node": {"Node": f"node-{each}", "Address": data.address(each)}}} for each in range(NODES))
     for operations in (hosts, map(data.set_key, range(KEYS))):
-        await store_all(node.door, data.transactions(operations), 4)
+        await store_all(node.listener, data.transactions(operations), 4)
     await store_services(node, range(HOT_SERVICES))
-    async with senders(node.door, 1) as (sender,):
+    async with senders(node.listener, 1) as (sender,):
         await sender.ask(_http("/v1/agent/service/register", "", b'{"Name": "own", "Address": "10.0.0.1", "Port": 80}'))
 
 
 async def store_services(node: Node, numbers: range) -> None:
     instances = (operation for each in numbers for host in _nodes_of(each) for operation in data.instance(data.service(each), host))
-    await store_all(node.door, data.transactions(instances), 4)
+    await store_all(node.listener, data.transactions(instances), 4)
 
 
 async def until_quiet(nodes: Sequence[Node]) -> None:
@@ -157,7 +157,10 @@ async def sample(node: Node, case: Case, round_number: int) -> Sample:
             await sender.ask(_write(number))
 
     write_numbers = itertools.count()
-    async with senders(node.door, case.connections) as opened, senders(node.door, CONNECTIONS if case.writes_per_s else 0) as writers:
+    async with (
+        senders(node.listener, case.connections) as opened,
+        senders(node.listener, CONNECTIONS if case.writes_per_s else 0) as writers,
+    ):
         await asyncio.gather(*(sender.ask(_http("/v1/status/leader", ":8300")) for sender in opened))  # each connection is accepted
         started, before_s = time.perf_counter(), node.cpu_s()
         reading, writing = asyncio.gather(*map(send, opened)), asyncio.gather(*map(write, writers))

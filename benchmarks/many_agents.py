@@ -123,10 +123,10 @@ class Simulation:
 
     def new_instance_ms(self) -> list[float]:
         """The processor time of all servers for a new instance of a service that nobody watches."""
-        door, samples = self._fleet.door(of_leader=True), []
+        listener, samples = self._fleet.listener(of_leader=True), []
         for _ in range(ROUNDS):
             before = sum(self._processor_s())
-            uvloop.run(asyncio.wait_for(send_all(door, map(_unwatched, itertools.islice(self._numbers, REGISTRATIONS)), 1), PATIENCE_S))
+            uvloop.run(asyncio.wait_for(send_all(listener, map(_unwatched, itertools.islice(self._numbers, REGISTRATIONS)), 1), PATIENCE_S))
             samples.append((sum(self._processor_s()) - before) / REGISTRATIONS * 1000)
         return samples
 

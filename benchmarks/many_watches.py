@@ -30,7 +30,7 @@ import psutil
 import rows
 import uvloop
 from fleet_cluster import PORTS
-from fleet_load import Connection, Door, Http, send_all
+from fleet_load import Connection, Http, Listener, send_all
 from many_watches_clients import GONE, KINDS, NAMES, RATE_S, Reads, Watchers, keep_reading
 from rows import Row
 
@@ -47,8 +47,8 @@ ON_A_STREAM: Final = 100
 SERVERS: Final = 3
 
 
-def door_of(agent: Agent) -> Door:
-    return Door(agent.host, PORTS.http, 0, PORTS.dns, None)  # type: ignore[arg-type]
+def listener_of(agent: Agent) -> Listener:
+    return Listener(agent.host, PORTS.http, 0, PORTS.dns, None)  # type: ignore[arg-type]
 
 
 def _transactions(operations: list[object]) -> Iterator[Http]:
@@ -114,7 +114,7 @@ async def measure(servers: Sequence[Agent], client: Agent, count: int, over_http
         return (await asyncio.to_thread(client.get, "/v1/agent/self"))["Stats"]
 
     async def set_keys(version: int) -> None:
-        await send_all(door_of(servers[0]), _transactions([data.set_key(number, version) for number in range(count)]), 2)
+        await send_all(listener_of(servers[0]), _transactions([data.set_key(number, version) for number in range(count)]), 2)
 
     async def all_have(version: int, lost: str = "none") -> None:
         """Waits until each watcher knows the version, and waits for the next one at a server that lives."""
@@ -149,17 +149,17 @@ async def measure(servers: Sequence[Agent], client: Agent, count: int, over_http
         await all_have(1, lost)
 
     async def delete() -> None:
-        await send_all(door_of(client), iter([data.http("DELETE", "/v1/kv/team-?recurse")]), 1)
+        await send_all(listener_of(client), iter([data.http("DELETE", "/v1/kv/team-?recurse")]), 1)
         await all_have(GONE)
 
     await set_keys(0)
     for kind in ("DNS", "DNS", "DNS", "health"):  # the first reads of a name are questions to the server, and slower
-        await send_all(door_of(client), map(KINDS[kind], map(data.service, range(NAMES))), 64)
+        await send_all(listener_of(client), map(KINDS[kind], map(data.service, range(NAMES))), 64)
     index = int((await asyncio.to_thread(servers[0].get, "/v1/agent/self"))["Stats"]["raft"]["applied_index"])
     print(f"{over_http:,} blocking queries, {count - over_http:,} subscriptions on gRPC streams")
     report, tasks = Report(client, pipe), list[asyncio.Task[None]]()
     await report.at_rest("without watches")
-    connections = [await Connection.open(door_of(client)) for _ in range(over_http)]
+    connections = [await Connection.open(listener_of(client)) for _ in range(over_http)]
     async with connect(f"{client.host}:{PORTS.grpc}") as channel, asyncio.TaskGroup() as group:
         await report.during(f"while {count:,} watches begin at once", begin)
         await report.at_rest(f"beside {count:,} watches")
@@ -196,10 +196,10 @@ def main() -> int:
         eventually(lambda: len(client.get("/v1/health/service/consul")) == SERVERS, PATIENCE_S, "the cluster has formed")
         node = {"Node": {"Verb": "set", "Node": {"Node": "node-0", "Address": data.address(0)}}}
         instances = [data.instance(data.service(number), 0)[0] for number in range(NAMES)]
-        uvloop.run(send_all(door_of(servers[0]), _transactions([node, *instances]), 1))
+        uvloop.run(send_all(listener_of(servers[0]), _transactions([node, *instances]), 1))
         eventually(lambda: client.get(f"/v1/health/service/{data.service(NAMES - 1)}"), PATIENCE_S, "the client finds the services")
         ours, theirs = multiprocessing.Pipe()
-        reader = multiprocessing.Process(target=keep_reading, args=(door_of(client), theirs), daemon=True)
+        reader = multiprocessing.Process(target=keep_reading, args=(listener_of(client), theirs), daemon=True)
         reader.start()
         stack.callback(reader.kill)
         theirs.close()

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 import fleet_data as data
 import uvloop
-from fleet_load import Connection, Dns, Door, Request, WrongAnswer, send_all
+from fleet_load import Connection, Dns, Listener, Request, WrongAnswer, send_all
 from grpc import aio
 
 from rostra.common.model.identity import Identity
@@ -43,7 +43,7 @@ class Reads(NamedTuple):
     errors: Counter[str]
 
 
-def keep_reading(door: Door, pipe: Pipe) -> None:
+def keep_reading(listener: Listener, pipe: Pipe) -> None:
     """Reads at a slow pace. Answers None with the ``Reads`` since the last time, and a kind with the number of reads that fit into
     ``RATE_S``."""
     reads = Reads({kind: [] for kind in KINDS}, Counter())
@@ -63,7 +63,7 @@ def keep_reading(door: Door, pipe: Pipe) -> None:
     async def keep(kind: str) -> None:
         while True:
             try:
-                await send_all(door, paced(kind), 1)
+                await send_all(listener, paced(kind), 1)
             except (WrongAnswer, OSError) as error:
                 reads.errors[f"{kind}: {type(error).__name__} {_reason(error)}"] += 1
             await asyncio.sleep(PAUSE_S)
@@ -74,7 +74,7 @@ def keep_reading(door: Door, pipe: Pipe) -> None:
                 group.create_task(keep(kind))
             while True:
                 if (asked := await asyncio.to_thread(pipe.recv)) is not None:
-                    pipe.send(await send_all(door, until(time.monotonic() + RATE_S, asked), RATE_CONNECTIONS))
+                    pipe.send(await send_all(listener, until(time.monotonic() + RATE_S, asked), RATE_CONNECTIONS))
                     continue
                 counts = {kind: len(times) for kind, times in reads.times.items()}
                 while not reads.errors and any(len(reads.times[kind]) == count for kind, count in counts.items()):  # noqa: ASYNC110

@@ -55,7 +55,7 @@ class Traffic:
 
     async def store(self) -> None:
         placed = ((_name(service), (service + each) % NODES) for service in range(SERVICES) for each in range(INSTANCES))
-        await store_all(self._node.door, data.transactions(step for name, node in placed for step in data.instance(name, node)), 4)
+        await store_all(self._node.listener, data.transactions(step for name, node in placed for step in data.instance(name, node)), 4)
 
     async def run(self, seconds: float) -> tuple[float, ...]:
         """Returns the ``FIGURES``."""
@@ -63,7 +63,7 @@ class Traffic:
         reads += map(_health, self._draw(int(seconds * HEALTH_READS_PER_S)))
         self._random.shuffle(reads)
         async with AsyncExitStack() as stack:
-            writer, *readers = await stack.enter_async_context(senders(self._node.door, 1 + CONNECTIONS))
+            writer, *readers = await stack.enter_async_context(senders(self._node.listener, 1 + CONNECTIONS))
             for service in self._watchers.elements():
                 await self._start_watch(service, stack)
             began, before_s = time.monotonic(), self._node.cpu_s()
@@ -72,7 +72,7 @@ class Traffic:
             )
             cpu_ms = (self._node.cpu_s() - before_s) / (time.monotonic() - began) * 1000
         for service in self._watchers:  # Consul keeps the queries of closed connections until a change
-            await store_all(self._node.door, iter([self._change(service, is_deployment=False)]), 1)
+            await store_all(self._node.listener, iter([self._change(service, is_deployment=False)]), 1)
         return cpu_ms, *map(statistics.median, (latencies_ms, to_dns_ms, to_watchers_ms))
 
     async def _start_watch(self, service: int, stack: AsyncExitStack) -> None:
@@ -81,7 +81,7 @@ class Traffic:
                 index = (await connection.ask(_health(service, f"&index={index}"))).log_index
                 self._woken.put_nowait(time.monotonic())
 
-        connection = await Connection.open(self._node.door)
+        connection = await Connection.open(self._node.listener)
         stack.callback(connection.transport.close)
         stack.callback(asyncio.create_task(watch((await connection.ask(_health(service))).log_index)).cancel)
 

@@ -46,7 +46,7 @@ async def _unknown(resolver: Resolver, nodes: Iterator[int]) -> None:
 async def _sample(side: Side, host: str, query: Query, cpu_s: Callable[[], float]) -> Cost:
     nodes = iter(random.sample(range(data.NODES), data.NODES))
     async with AsyncExitStack() as stack:
-        opened = [await Resolver.open(side.fleet.door_at(host), stack) for _ in range(CONNECTIONS)]
+        opened = [await Resolver.open(side.fleet.listener_at(host), stack) for _ in range(CONNECTIONS)]
         await opened[0].ask(side.traffic().dns(100))  # resolves the agent's token
         meter = await Meter.calibrate(cpu_s)
         clients = [partial(query, resolver, nodes) for resolver in opened]

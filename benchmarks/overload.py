@@ -31,7 +31,7 @@ import machine
 import uvloop
 from fleet_cluster import Fleet, agent_settings, running_fleet
 from fleet_data import http
-from fleet_load import Connection, Door, Http, WrongAnswer
+from fleet_load import Connection, Http, Listener, WrongAnswer
 from http_agents import programs
 
 from rostra.errors import OVERLOADED
@@ -64,8 +64,8 @@ class Result(NamedTuple):
 class Client:
     """Sends each request on an idle connection, or on a new one."""
 
-    def __init__(self, door: Door) -> None:
-        self._door = door
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
         self._idle: list[Connection] = []
         self._open = 0
 
@@ -77,7 +77,7 @@ class Client:
         try:
             async with asyncio.timeout(PATIENCE_S):
                 while connection is None or connection.transport.is_closing():
-                    connection = self._idle.pop() if self._idle else await Connection.open(self._door)
+                    connection = self._idle.pop() if self._idle else await Connection.open(self._listener)
                 answer = await connection.exchange(request)
         except (OSError, WrongAnswer) as error:
             outcome = repr(error)
@@ -130,18 +130,18 @@ def summary(results: Sequence[Result], outcome: str) -> str:
     return f"{len(times):,} of {len(results):,}, in {' / '.join(f'{each:.2f}' for each in seconds)} s"
 
 
-async def measure(door: Door, requests: Iterator[Http], seconds: float) -> dict[str, str]:
+async def measure(listener: Listener, requests: Iterator[Http], seconds: float) -> dict[str, str]:
     """Returns the cells of one program's row, by column."""
-    connection = await Connection.open(door)
+    connection = await Connection.open(listener)
     created = await connection.ask(http("PUT", "/v1/session/create", {"TTL": "15s"}, token=""))
     connection.transport.close()
     renewal = http("PUT", f"/v1/session/renew/{json.loads(created.body)['ID']}", token="")
-    writer = Client(door)
+    writer = Client(listener)
     await writer.send(next(requests), time.monotonic())
     capacity = await writer.capacity(requests)
     end = time.monotonic() + seconds
     writes, renewals = await asyncio.gather(
-        writer.at_rate(requests, FACTOR * capacity, seconds), Client(door).at_rate(itertools.repeat(renewal), RENEWALS_PER_S, seconds)
+        writer.at_rate(requests, FACTOR * capacity, seconds), Client(listener).at_rate(itertools.repeat(renewal), RENEWALS_PER_S, seconds)
     )
     failures = Counter(result.outcome for result in writes if result.outcome not in (DONE, REFUSED, NOT_SENT))
     for text, count in failures.most_common(5):
@@ -164,7 +164,7 @@ def transaction(number: int) -> Http:
 
 
 @contextmanager
-def gateway_replica(fleet: Fleet, directory: Path) -> Iterator[Door]:
+def gateway_replica(fleet: Fleet, directory: Path) -> Iterator[Listener]:
     of_client = agent_settings(directory, 3, [], access=False)
     file = directory / "replica.json"
     file.write_text(json.dumps({key: value for key, value in of_client.items() if key.startswith(("verify", "log", "ca", "cert", "key"))}))
@@ -172,7 +172,7 @@ def gateway_replica(fleet: Fleet, directory: Path) -> Iterator[Door]:
     with subprocess.Popen([sys.executable, "-m", "rostra", "gateway", *flags], stdout=sys.stderr) as process:
         try:
             eventually(lambda: httpx.get(f"http://{REPLICA}:8500/v1/catalog/nodes", trust_env=False).is_success, 10.0, "the replica serves")
-            yield fleet.door_at(REPLICA)
+            yield fleet.listener_at(REPLICA)
         finally:
             process.kill()
 
@@ -200,10 +200,10 @@ def main() -> None:
                 tempfile.TemporaryDirectory(prefix="overload-") as directory,
                 running_fleet(program, Path(directory), "127.0.73", lambda: iter(()), access=False) as fleet,
             ):
-                rows.append({"through": f"{program.name} client", **uvloop.run(measure(fleet.door(), requests, options.seconds))})
+                rows.append({"through": f"{program.name} client", **uvloop.run(measure(fleet.listener(), requests, options.seconds))})
                 if program.name == "rostra":
-                    with gateway_replica(fleet, Path(directory)) as door:
-                        rows.append({"through": "rostra replica", **uvloop.run(measure(door, requests, options.seconds))})
+                    with gateway_replica(fleet, Path(directory)) as listener:
+                        rows.append({"through": "rostra replica", **uvloop.run(measure(listener, requests, options.seconds))})
     print("## Overload\n")
     print(f"`python benchmarks/overload.py`. {what} on three servers, at three times each row's own capacity,")
     print(f"for {options.seconds:.0f} s. Times are the median, the 99th percentile and the maximum. The load generator shares the CPUs.\n")

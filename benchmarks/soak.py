@@ -162,12 +162,12 @@ class Caller:
 async def resolve(agent: Agent, name: str, failures: Counter[str]) -> None:
     """Asks for the SRV records of a name. Any answer will do, and a lost one is only counted."""
     labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
-    with socket.socket(type=socket.SOCK_DGRAM) as door:
-        door.setblocking(False)
+    with socket.socket(type=socket.SOCK_DGRAM) as listener:
+        listener.setblocking(False)
         try:
-            door.sendto(struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!B2H", 0, 33, 1), (agent.host, agent.ports.dns))
+            listener.sendto(struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!B2H", 0, 33, 1), (agent.host, agent.ports.dns))
             async with asyncio.timeout(ANSWER_S):
-                await asyncio.get_running_loop().sock_recv(door, 4096)
+                await asyncio.get_running_loop().sock_recv(listener, 4096)
         except OSError:
             failures["DNS"] += 1
 
@@ -221,7 +221,7 @@ async def lives_of_virtual_nodes(replica: Agent, failures: Counter[str]) -> None
     caller.close()
 
 
-async def fill(doors: Sequence[Agent], failures: Counter[str]) -> None:
+async def fill(listeners: Sequence[Agent], failures: Counter[str]) -> None:
     """Creates and deletes many keys and services. Many connections at once make each write cheap."""
 
     async def keys(caller: Caller) -> None:
@@ -240,8 +240,8 @@ async def fill(doors: Sequence[Agent], failures: Counter[str]) -> None:
         await caller.ask("PUT /v1/catalog/deregister", node)
         caller.close()
 
-    await asyncio.gather(*(keys(Caller(doors[-1], failures)) for _ in range(100)))
-    await asyncio.gather(*(services(Caller(agent, failures)) for agent in doors))
+    await asyncio.gather(*(keys(Caller(listeners[-1], failures)) for _ in range(100)))
+    await asyncio.gather(*(services(Caller(agent, failures)) for agent in listeners))
 
 
 def start(directory: Path, node: str, join: Ports, *flags: str, ports: Ports | None = None) -> AbstractContextManager[Agent]:
@@ -306,16 +306,16 @@ async def soak(directory: Path, agents: Sequence[Agent], rounds: int, round_s: f
     processes = {agent.node: psutil.Process(agent.process.pid) for agent in agents}
     samples: dict[str, list[Usage]] = defaultdict(list)
     failures: Counter[str] = Counter()
-    doors = (agents[0], agents[-1]) * (AT_ONCE // 2)
+    listeners = (agents[0], agents[-1]) * (AT_ONCE // 2)
     began, fills = time.monotonic(), 0
     say(f"{'minute':>6} {'names':>6} {'failed':>6}  " + "  ".join(f"{node:>23}" for node in processes))
     async with asyncio.TaskGroup() as tasks:
         visits = tasks.create_task(members(directory, agents[0].ports, failures))
         for done in range(1, rounds + 1):
-            await asyncio.gather(*(life_of_a_name(agent, failures) for agent in doors))
-            await asyncio.gather(*(lives_of_virtual_nodes(agents[-2], failures) for _ in doors))
+            await asyncio.gather(*(life_of_a_name(agent, failures) for agent in listeners))
+            await asyncio.gather(*(lives_of_virtual_nodes(agents[-2], failures) for _ in listeners))
             while fills < FILLS * min(1, 3 * done / rounds):
-                await fill(doors, failures)
+                await fill(listeners, failures)
                 fills += 1
             await asyncio.sleep(began + done * round_s - time.monotonic())
             for agent in agents:

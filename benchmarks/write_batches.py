@@ -33,7 +33,7 @@ import uvloop
 from acl_writes import FLAGS as WITH_ACLS
 from five_services import catalog_registration
 from fleet import turns
-from fleet_load import Door, Http, Sender, senders, store_all
+from fleet_load import Http, Listener, Sender, senders, store_all
 
 from tests.process.deploy.previous import prepared_version
 from tests.process.harness.deployment import Deployment
@@ -141,7 +141,7 @@ async def back_to_back(pool: Sequence[Sender], requests: Iterator[Http]) -> list
     return list(itertools.chain(*await asyncio.gather(*map(send, pool))))
 
 
-async def sample(cluster: Cluster, door: Door, round_number: int) -> list[float]:
+async def sample(cluster: Cluster, listener: Listener, round_number: int) -> list[float]:
     """Returns the ``FIGURES`` of one round."""
 
     async def beside_reads(writes: Awaitable[list[float]]) -> list[float]:
@@ -150,7 +150,7 @@ async def sample(cluster: Cluster, door: Door, round_number: int) -> list[float]
         both = await asyncio.gather(writing, at_random_times(readers, reads, f"reads {round_number}"))
         return [statistics.quantiles(each, n=100, method="inclusive")[-1] for each in both]
 
-    async with senders(door, CONNECTIONS) as writers, senders(door, CONNECTIONS) as readers:
+    async with senders(listener, CONNECTIONS) as writers, senders(listener, CONNECTIONS) as readers:
         lone = []
         for _ in range(LONE_WRITES):
             await asyncio.sleep(LONE_PAUSE_S)
@@ -162,7 +162,7 @@ async def sample(cluster: Cluster, door: Door, round_number: int) -> list[float]
     return figures
 
 
-async def doors_at(place: str, cluster: Cluster) -> list[Door]:
+async def listeners_at(place: str, cluster: Cluster) -> list[Listener]:
     """Returns the gateways that take turns from round to round, after a warm-up."""
     nodes: list[Deployment] = [cluster.fleet.leader(), *cluster.fleet.followers()]
     if place == "distant":
@@ -170,21 +170,21 @@ async def doors_at(place: str, cluster: Cluster) -> list[Door]:
         await asyncio.to_thread(cluster.distant.bring_back, "gateway")
         nodes = [cluster.distant]
     no_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    doors = [Door(node.http_address.partition(":")[0], node.ports.http, 0, node.ports.dns, no_tls) for node in nodes]
-    await store_all(doors[0], data.transactions(map(data.set_key, range(KEYS))), 4)
-    for door in doors:
-        await store_all(door, (request() for _ in range(CONNECTIONS) for request in (cluster.write, cluster.read)), CONNECTIONS)
-    return doors
+    listeners = [Listener(node.http_address.partition(":")[0], node.ports.http, 0, node.ports.dns, no_tls) for node in nodes]
+    await store_all(listeners[0], data.transactions(map(data.set_key, range(KEYS))), 4)
+    for listener in listeners:
+        await store_all(listener, (request() for _ in range(CONNECTIONS) for request in (cluster.write, cluster.read)), CONNECTIONS)
+    return listeners
 
 
 async def compare(place: str, clusters: Sequence[Cluster], commits: Sequence[str], rounds: int) -> list[rows.Row]:
-    doors = [await doors_at(place, cluster) for cluster in clusters]
+    listeners = [await listeners_at(place, cluster) for cluster in clusters]
     samples: list[list[list[float]]] = [[] for _ in clusters]
     for cluster in clusters:
         cluster.set_niceness(19)
     for number, which in turns(len(clusters), rounds):
         clusters[which].set_niceness(0)
-        samples[which].append(await sample(clusters[which], doors[which][number % len(doors[which])], number))
+        samples[which].append(await sample(clusters[which], listeners[which][number % len(listeners[which])], number))
         clusters[which].set_niceness(19)
     found = []
     for field, figure in enumerate(FIGURES):

@@ -32,7 +32,7 @@ from rostra.agent.node.metrics import UP, UP_MEANS
 from rostra.cli.described import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
 from rostra.cli.main import CLIENTS, SERVERS, TOOLS
-from rostra.common.listener.who_may_call import Listener, offered
+from rostra.common.listener.who_may_call import ListenerKind, offered
 from rostra.common.telemetry.consul_names import GROUPS as METRIC_GROUPS
 from rostra.common.telemetry.consul_names import PREFIX, prometheus_name
 from rostra.config.help import default_text
@@ -227,7 +227,7 @@ def _rights(route: Route) -> str:
 
 def grpc() -> Page:
     yield "# gRPC API"
-    ours = [path.split("/")[1].removeprefix("rostra.v1.") for path in offered(Listener.GRPC_PORT) if path.startswith("/rostra.v1.")]
+    ours = [path.split("/")[1].removeprefix("rostra.v1.") for path in offered(ListenerKind.GRPC_PORT) if path.startswith("/rostra.v1.")]
     public = [service for service in dict.fromkeys(ours) if service not in ("GossipService", "ConsensusService")]
     yield (
         f"Package `rostra.v1`. Port 8502 (the client address) is public: {', '.join(public)} "

@@ -39,7 +39,7 @@ sys.exit(main())
 OF_SERVERS = (
     "rostra.catalog", "rostra.consensus", "rostra.common.backup", "rostra.common.role_clients.consensus", "rostra.v1.consensus_pb2_grpc",
     "rostra.v1.raft_pb2_grpc", "rostra.agent.admission.office", "rostra.agent.admission.port", "rostra.agent.admission.from_backup",
-    "rostra.agent.doors.member_check", "rostra.agent.doors.operators_servicer", "rostra.agent.replica", "jwt",
+    "rostra.agent.listeners.member_check", "rostra.agent.listeners.operators_servicer", "rostra.agent.replica", "jwt",
 )  # fmt: skip
 AT_FIRST_USE = tuple(module for modules in LATE.values() for module in modules)
 NOT_NEEDED = (

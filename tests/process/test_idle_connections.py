@@ -85,12 +85,12 @@ class Scene:
         self.etcd = stack.enter_context(started(Etcd(directory / "etcd", 1)))
         self.site = site = stack.enter_context(site_in(directory / "open"))
         self.secure_site = stack.enter_context(site_in(directory / "secure"))
-        self.https_port, self.metrics_port, self.door_port = free_port(), free_port(), free_port()
+        self.https_port, self.metrics_port, self.listener_port = free_port(), free_port(), free_port()
         self.server, self.old, self.client, self.far = (site.machine(name) for name in ("server", "old", "client", "far"))
         host, join = self.server.host, f"-retry-join={self.server.host}"
         patient = '-hcl=dns_config { tcp_idle_timeout = "10m" }'
         self.server.start("-server", "-bootstrap", patient, f"-metrics-addr={host}:{self.metrics_port}").serves()
-        self.client.start(join, f"-grpc-addr={self.client.host}:{self.door_port}")
+        self.client.start(join, f"-grpc-addr={self.client.host}:{self.listener_port}")
         on_etcd = ("-consensus-engine=etcd", f"-etcd-endpoint={self.etcd.endpoints[0]}")
         self.far.start("-server", "-bootstrap", "-datacenter=dc2", f"-retry-join-wan={host}", *on_etcd)
         site.program = released
@@ -123,9 +123,9 @@ class Scene:
         plain = [(host, port) for port in (ports.dns, ports.serf_lan, ports.serf_wan, self.metrics_port)]
         for address in (*plain, (self.secure.host, self.secure_site.admission_port)):
             self.stack.enter_context(socket.create_connection(address))
-        doors = [f"{host}:{ports.grpc}", f"{host}:{ports.server}", f"{self.client.host}:{self.door_port}"]
-        for door in (*doors, f"127.0.0.1:{self.replica.ports.grpc}"):
-            channel = self.stack.enter_context(grpc.insecure_channel(door, options=[("grpc.enable_http_proxy", 0)]))
+        listeners = [f"{host}:{ports.grpc}", f"{host}:{ports.server}", f"{self.client.host}:{self.listener_port}"]
+        for listener in (*listeners, f"127.0.0.1:{self.replica.ports.grpc}"):
+            channel = self.stack.enter_context(grpc.insecure_channel(listener, options=[("grpc.enable_http_proxy", 0)]))
             health_pb2_grpc.HealthStub(channel).Check(HEALTH, timeout=SOON_S)
         secured = HTTPSConnection(self.secure.host, self.https_port, context=ssl._create_unverified_context())
         self.stack.enter_context(closing(secured)).request("GET", "/v1/status/leader")

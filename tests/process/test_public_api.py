@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
-from rostra.common.listener.who_may_call import ROWS, Listener, offered
+from rostra.common.listener.who_may_call import ROWS, ListenerKind, offered
 from rostra.standard.status_pb2 import ErrorInfo
 from rostra.v1 import catalog_pb2, consensus_pb2, dns_pb2, gossip_pb2, keys_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
@@ -124,7 +124,7 @@ def test_gossip_consensus_catalog_and_dns_respond(forms: dict[str, Deployment], 
 
 def test_every_reflected_method_is_served_or_names_its_alternative(form: str, channel: grpc.Channel) -> None:
     paths = reflected(channel)
-    assert paths == {path for path in offered(Listener.GRPC_PORT) if not path.startswith("/envoy.")}
+    assert paths == {path for path in offered(ListenerKind.GRPC_PORT) if not path.startswith("/envoy.")}
     failures = []
     for path in sorted(paths):
         reason, message = call_empty(channel, path, "unknown" if path.rpartition("/")[2] in WITHOUT_TOKEN else ROOT)
@@ -137,7 +137,7 @@ def test_every_reflected_method_is_served_or_names_its_alternative(form: str, ch
 def test_internal_methods_of_public_services_name_an_alternative_that_exists(channel: grpc.Channel) -> None:
     public = reflected(channel)
     services = {path.split("/")[1] for path in public}
-    for path in ROWS.keys() - offered(Listener.GRPC_PORT).keys():
+    for path in ROWS.keys() - offered(ListenerKind.GRPC_PORT).keys():
         reason, message = call_empty(channel, path)
         assert reason == "METHOD_NOT_FOUND", path
         assert ": use " in message or path.split("/")[1] not in services, path

@@ -19,7 +19,7 @@ from .harness.program import Program, prepared_rostra
 
 pytestmark = [pytest.mark.ci, pytest.mark.process]
 
-DOORS = [
+LISTENERS = [
     ("http", socket.SOCK_STREAM, "HTTP"),
     ("dns", socket.SOCK_STREAM, "DNS"),
     ("dns", socket.SOCK_DGRAM, "DNS"),
@@ -55,12 +55,12 @@ def refusal(done: subprocess.CompletedProcess[str]) -> str:
     return line
 
 
-@pytest.mark.parametrize(("door", "kind", "called"), DOORS, ids=[f"{door} {kind.name[5:]}" for door, kind, _ in DOORS])
-def test_a_port_that_is_taken_is_named(program: Program, tmp_path: Path, door: str, kind: socket.SocketKind, called: str) -> None:
+@pytest.mark.parametrize(("listener", "kind", "called"), LISTENERS, ids=[f"{listener} {kind.name[5:]}" for listener, kind, _ in LISTENERS])
+def test_a_port_that_is_taken_is_named(program: Program, tmp_path: Path, listener: str, kind: socket.SocketKind, called: str) -> None:
     ports = Ports.free()
-    with taken(getattr(ports, door), kind):
+    with taken(getattr(ports, listener), kind):
         line = refusal(program.run(tmp_path, "agent", "-dev", "-node=n", *ports.flags()))
-    assert str(getattr(ports, door)) in line
+    assert str(getattr(ports, listener)) in line
     assert called.lower() in line.lower()
     assert "in use" in line.lower()
 
@@ -151,7 +151,7 @@ def test_a_second_role_process_on_the_same_directory_is_refused(six: Deployment)
 def test_a_role_that_was_configured_to_be_another_node_refuses_to_serve(six: Deployment) -> None:
     ports = Ports.free()
     upstreams = [f"-{role}=unix:{six.data}/{role}.sock" for role in ("gossip", "catalog")]
-    own_door = f"-grpc-addr={HOST}:{ports.grpc}"
-    line = refusal(six.program.run(six.directory, "dns", *upstreams, "-node=other", *ports.flags("dns"), own_door))
+    own_listener = f"-grpc-addr={HOST}:{ports.grpc}"
+    line = refusal(six.program.run(six.directory, "dns", *upstreams, "-node=other", *ports.flags("dns"), own_listener))
     assert "other" in line
     assert six.node in line

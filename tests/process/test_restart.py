@@ -45,13 +45,13 @@ def test_the_data_directory_is_for_its_owner_only(start_durable: Start) -> None:
     agent = start_durable()
     assert agent.data is not None
     assert stat.S_IMODE(agent.data.stat().st_mode) == 0o700
-    doors = list(agent.data.glob("*.sock"))
-    assert doors
-    for door in doors:
-        assert stat.S_IMODE(door.stat().st_mode) & 0o077 == 0, f"{door.name} is open to others"
+    listeners = list(agent.data.glob("*.sock"))
+    assert listeners
+    for listener in listeners:
+        assert stat.S_IMODE(listener.stat().st_mode) & 0o077 == 0, f"{listener.name} is open to others"
 
 
-def test_the_doors_of_clients_are_on_127_0_0_1_wherever_the_cluster_is(start_durable: Start) -> None:
+def test_the_listeners_of_clients_are_on_127_0_0_1_wherever_the_cluster_is(start_durable: Start) -> None:
     agent = start_durable(bind="127.0.0.2")
     ports, found = agent.ports, {(each.address, each.port) for each in listeners(agent.only.pid)}
     for port in (ports.http, ports.dns, ports.grpc):

@@ -220,7 +220,7 @@ def test_without_dns_http_goes_on_and_without_http_dns_does(six: Deployment) -> 
     eventually(lambda: six.dns.addresses("web.service.consul", within_s=0.3) == ["127.0.0.9"], BACK_WITHIN_S + SLACK_S, "dns answers")
 
 
-def test_the_public_grpc_door_says_what_cannot_be_reached(six: Deployment) -> None:
+def test_the_public_grpc_listener_says_what_cannot_be_reached(six: Deployment) -> None:
     with grpc.insecure_channel(six.grpc_address) as channel:
         catalog = catalog_pb2_grpc.CatalogServiceStub(channel)
         gossip = gossip_pb2_grpc.GossipServiceStub(channel)

@@ -160,7 +160,7 @@ def test_the_command_says_why_a_long_file_is_refused_at_its_beginning(agent: Dep
         agent.cli("snapshot", "restore", str(tmp_path / "zeros"))
 
 
-def test_grpc_saves_and_restores_on_the_public_door(node: Deployment) -> None:
+def test_grpc_saves_and_restores_on_the_public_listener(node: Deployment) -> None:
     with grpc.insecure_channel(node.grpc_address) as channel:
         stub = snapshot_pb2_grpc.SnapshotServiceStub(channel)
         first, *rest = stub.SaveSnapshot(snapshot_pb2.SaveSnapshotRequest())

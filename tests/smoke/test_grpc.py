@@ -1,4 +1,4 @@
-"""The public gRPC door on a node in one process and in six: a plain grpcio client, and one that knows nothing but reflection."""
+"""The public gRPC listener on a node in one process and in six: a plain grpcio client, and one that knows nothing but reflection."""
 
 from __future__ import annotations
 
@@ -166,7 +166,7 @@ def test_members_are_listed_and_watched(node: Deployment, channel: grpc.Channel)
     watch.cancel()
 
 
-def test_what_only_the_role_door_may_do_is_not_served_here(channel: grpc.Channel) -> None:
+def test_what_only_the_role_listener_may_do_is_not_served_here(channel: grpc.Channel) -> None:
     gossip = gossip_pb2_grpc.GossipServiceStub(channel)
     for method, request in (("SetTags", gossip_pb2.SetTagsRequest(set={"a": "b"})), ("Leave", gossip_pb2.LeaveRequest())):
         with pytest.raises(grpc.RpcError) as refused:

@@ -73,7 +73,7 @@ def test_the_banner_says_who_the_node_is(agent: Deployment, banner: str) -> None
     assert re.search(r"Server: true \(Bootstrap: false\)", banner)
 
 
-def test_the_banner_says_where_the_doors_are_and_what_is_encrypted(agent: Deployment, banner: str) -> None:
+def test_the_banner_says_where_the_listeners_are_and_what_is_encrypted(agent: Deployment, banner: str) -> None:
     ports = agent.ports
     client = re.search(r"Client Addr: .*127\.0\.0\.1.*\((.*)\)", banner)
     assert client is not None
@@ -122,10 +122,10 @@ def test_the_log_tells_the_joins_and_the_servers_found_on_lan_and_wan(agent: Dep
         assert "dc1" in line
 
 
-def test_the_log_tells_which_doors_are_open(agent: Deployment) -> None:
+def test_the_log_tells_which_listeners_are_open(agent: Deployment) -> None:
     ports = agent.ports
-    for door, port in (("HTTP", ports.http), ("DNS", ports.dns), ("gRPC port", ports.grpc), ("server port", ports.server)):
-        position(agent.only.lines, rf"{door} listening: address={HOST}:{port}")
+    for listener, port in (("HTTP", ports.http), ("DNS", ports.dns), ("gRPC port", ports.grpc), ("server port", ports.server)):
+        position(agent.only.lines, rf"{listener} listening: address={HOST}:{port}")
 
 
 def test_the_log_tells_that_the_own_service_was_synced(agent: Deployment) -> None:

@@ -250,7 +250,7 @@ def test_no_process_of_rostra_is_asked_for_a_list_twice(benchmarks, monkeypatch)
     def side(name):
         agents = [SimpleNamespace(host=number) for number in range(4)]
         start = lambda number: nullcontext(SimpleNamespace(host=number))  # noqa: E731
-        return benchmarks.fleet.Side(SimpleNamespace(name=name, agents=agents, door=lambda of_leader: agents[1], start_agent=start))
+        return benchmarks.fleet.Side(SimpleNamespace(name=name, agents=agents, listener=lambda of_leader: agents[1], start_agent=start))
 
     monkeypatch.setattr(lists, "_cost_ms", note)
     monkeypatch.setattr(lists, "keep_at_leader", stay)

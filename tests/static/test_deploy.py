@@ -38,7 +38,7 @@ CLUSTERS = [file for file in COMPOSE if file not in (MACHINE, REPLICAS, SPLIT) a
 EXAMPLE = DEPLOY.parent / "examples" / "kubernetes"
 EXPOSURE_MAX = 2.0
 """Of ``systemd-analyze security``, from 0 (confined) to 10 (unsafe)."""
-OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only server")
+OPEN_LISTENER = re.compile("neither encrypted nor authenticated|this is the only server")
 """What rostra warns of, rightly, where there is no ``tls`` block yet, and where there is one server."""
 
 
@@ -242,7 +242,7 @@ def test_every_command_line_is_one_that_rostra_takes(name: str, line: list[str],
         loaded = load(words, {}, role=None if role == "agent" else role)
     except ConfigError as error:
         raise AssertionError(f"{name}: {error}") from None
-    assert [warning for warning in loaded.warnings if not OPEN_DOOR.search(warning)] == []
+    assert [warning for warning in loaded.warnings if not OPEN_LISTENER.search(warning)] == []
 
 
 def test_every_image_is_of_this_version() -> None:

@@ -199,8 +199,8 @@ def test_imports_follow_the_layers_and_form_no_cycle() -> None:
     [
         ("insecure_channel", {"services/rostra/common/rpc/channels.py", CHECKS_OF_USERS, PROGRAMS_OF_USERS}),
         ("secure_channel", {"services/rostra/common/rpc/channels.py", CHECKS_OF_USERS, PROGRAMS_OF_USERS}),
-        ("add_insecure_port", {"services/rostra/common/listener/doors.py"}),
-        ("add_secure_port", {"services/rostra/common/listener/doors.py"}),
+        ("add_insecure_port", {"services/rostra/common/listener/grpc_listener.py"}),
+        ("add_secure_port", {"services/rostra/common/listener/grpc_listener.py"}),
     ],
 )
 def test_channels_and_ports_are_made_in_one_place_that_knows_of_tls(called: str, allowed: set[str]) -> None:

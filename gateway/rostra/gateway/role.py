@@ -13,8 +13,8 @@ from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.metrics import QUERIES
 from rostra.gateway.reads.resultsets import UNUSED_S
 from rostra.gateway.routes import build_table
-from rostra.gateway.server.door import Door
 from rostra.gateway.server.guard import Guard
+from rostra.gateway.server.listener import HttpListener
 from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.server.sockets import Sockets
 from rostra.gateway.settings import GatewaySettings, Limits
@@ -46,10 +46,10 @@ class GatewayRole:
             datacenter=settings.datacenter,
             datacenters=backends.datacenters,
         )
-        self.door = Door(
+        self.listener = HttpListener(
             self.table, self._reads, backends.keys, settings, guard, rates, backends.near, traffic, read_hint=backends.read_hint
         )
-        self._sockets = Sockets(self.door, settings, tls, ports, on_wait)
+        self._sockets = Sockets(self.listener, settings, tls, ports, on_wait)
         self._started = False
         self._is_draining = False
 
@@ -70,13 +70,13 @@ class GatewayRole:
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         """Figures for ``rostra info``."""
-        return {"gateway": {"connections": str(self.door.connections), "blocked_queries": str(self._reads.query_slots.taken)}}
+        return {"gateway": {"connections": str(self.listener.connections), "blocked_queries": str(self._reads.query_slots.taken)}}
 
     def reload(self, limits: Limits, web_origins: Sequence[str], *, read_only: bool) -> None:
         """Applies new limits and rules for web pages, also to open connections. The timeout of TLS handshakes stays as it is."""
-        self.door.limits = limits
-        self.door.rules.pages.origins = web_origins
-        self.door.rules.pages.read_only = read_only
+        self.listener.limits = limits
+        self.listener.rules.pages.origins = web_origins
+        self.listener.rules.pages.read_only = read_only
         self._reads.query_slots.limit = limits.blocked_queries
         self._reads.results.max_bytes = limits.answer_bytes
 
@@ -90,7 +90,7 @@ class GatewayRole:
         """Opens a connection from within this process. It is served like any other, also without ``start``."""
         ours, theirs = socket.socketpair()
         try:
-            await asyncio.get_running_loop().connect_accepted_socket(lambda: HttpProtocol(self.door), ours)
+            await asyncio.get_running_loop().connect_accepted_socket(lambda: HttpProtocol(self.listener), ours)
             return await asyncio.open_unix_connection(sock=theirs)
         except BaseException:
             theirs.close()
@@ -100,11 +100,11 @@ class GatewayRole:
         """Runs until it is cancelled. The event loop serves the connections."""
         while True:
             await asyncio.sleep(UNUSED_S)
-            self.door.forget_unused()
+            self.listener.forget_unused()
 
     def drain(self) -> None:
         """Moves the clients to other replicas: each connection is closed after its next answer, and ``stop`` answers blocking queries."""
-        self._is_draining = self.door.is_closing = True
+        self._is_draining = self.listener.is_closing = True
 
     async def stop(self) -> None:
         self._started = False

@@ -8,7 +8,7 @@ from rostra.common.net.listening import AS_MADE, Ownership
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Limits of the HTTP door, for one client or for all together. Each text names the answer beyond the limit."""
+    """Limits of the HTTP listener, for one client or for all together. Each text names the answer beyond the limit."""
 
     connections_per_client: int = 200
     """``limits.http_max_conns_per_client``. Further connections are answered 429 and closed. 0 means no limit, also for watches."""
@@ -58,7 +58,7 @@ class ConsoleSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
 
 class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Settings of the HTTP door. Durations are in seconds."""
+    """Settings of the HTTP listener. Durations are in seconds."""
 
     http_addresses: tuple[str, ...] = ("127.0.0.1",)
     """IP addresses, or ``unix://PATH``."""

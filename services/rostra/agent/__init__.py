@@ -11,7 +11,7 @@
 ``consul``       takes over the data directory of a Consul agent, and gives it back
 ``wiring``       channels between the roles: in this process or to an address
 ``compose``      the entry point of each service; ``context`` is what these builders take and return
-``doors``        builds the internal gRPC listeners
+``listeners``        builds the internal gRPC listeners
 ``upstream``     how this process finds and asks servers
 ``replica``      DNS and the gateway without a node
 ``watch_gateway`` the HTTP API for watches, if the gateway role is in another process

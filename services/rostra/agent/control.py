@@ -26,7 +26,7 @@ from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.system import MAXRSS_UNIT_BYTES
 from rostra.config.effective import described
-from rostra.config.roles import WITHOUT_DOOR
+from rostra.config.roles import WITHOUT_LISTENER
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.v1.agent_pb2 import StreamLogsResponse
 from rostra.v1.processes_pb2 import ProcessOrder
@@ -128,7 +128,7 @@ class Control:
     async def stop(self) -> None:
         """Ends the process without leaving the cluster. A leader first transfers its leadership; the process ends even if this fails."""
         roles = self._process.settings.roles
-        is_needed_to_lead = not roles.observer if roles.run[0] == "catalog" else roles.run[0] not in WITHOUT_DOOR
+        is_needed_to_lead = not roles.observer if roles.run[0] == "catalog" else roles.run[0] not in WITHOUT_LISTENER
         try:
             if self._consensus is not None and is_needed_to_lead:
                 await self._pass_on_vote(self._consensus)

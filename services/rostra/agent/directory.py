@@ -23,7 +23,7 @@ from rostra.common.files.durable import make_directory, replace_file
 from rostra.common.files.locks import Taken, lock_file
 from rostra.common.net.listening import OWN_PORTS, Ports
 from rostra.common.text.text_files import as_utf8
-from rostra.config.roles import WITHOUT_DOOR
+from rostra.config.roles import WITHOUT_LISTENER
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
@@ -53,7 +53,7 @@ class DataDirectory:
             raise RostraError(f"data directory {path}: {error.strerror}") from None
         if path.stat().st_mode & stat.S_IWOTH:
             log.warning("everybody on this machine can write to the data folder", extra={"folder": path, "advice": f"chmod o-w {path}"})
-        is_shared = WITHOUT_DOOR.issuperset(roles)
+        is_shared = WITHOUT_LISTENER.issuperset(roles)
         for role in roles:
             self._lock(role, is_shared=is_shared)
             if is_shared:
@@ -89,7 +89,7 @@ class DataDirectory:
         return self._names.get(role, role)
 
     def socket(self, role: str) -> str:
-        """Returns the address of the role door in this directory."""
+        """Returns the address of the role listener in this directory."""
         return f"unix:{self.path / self.name(role)}.sock"
 
     def ports(self, role: str) -> Ports:

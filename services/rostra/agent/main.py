@@ -155,7 +155,7 @@ class _Agent:
         directory = await self._open_directory(files)
         context = await self._identify(directory)
         built = compose(context)
-        self._process = Process(self._with_monitors(context, built), [self._waiting, *built.doors], built.client_facing)
+        self._process = Process(self._with_monitors(context, built), [self._waiting, *built.listeners], built.client_facing)
         signals = SignalHandlers(context, built, self._manager, is_agent=self._role is None)
         signals.install()
         self._announce(context)

@@ -52,7 +52,7 @@ class Role(Protocol):
         ...
 
 
-class Door(Protocol):
+class Listener(Protocol):
     """A listener that is open while the roles run."""
 
     async def start(self) -> None: ...
@@ -61,17 +61,17 @@ class Door(Protocol):
 
 
 class Process:
-    """Runs ``roles``, given in order of start, and the ``doors`` in front of them. Those in ``client_facing`` stop first, because
+    """Runs ``roles``, given in order of start, and the ``listeners`` in front of them. Those in ``client_facing`` stop first, because
     their last requests still need the others, including the server port."""
 
-    def __init__(self, roles: Sequence[Role], doors: Sequence[Door], client_facing: Sequence[Door] = ()) -> None:
+    def __init__(self, roles: Sequence[Role], listeners: Sequence[Listener], client_facing: Sequence[Listener] = ()) -> None:
         self._client_facing = client_facing
         self._roles = roles
-        self._doors = doors
-        self._started: list[Role | Door] = []
+        self._listeners = listeners
+        self._started: list[Role | Listener] = []
         self._stopping = asyncio.Event()
         self._failure: BaseException | None = None
-        self._tasks: dict[Role | Door, asyncio.Task[None]] = {}
+        self._tasks: dict[Role | Listener, asyncio.Task[None]] = {}
 
     def end(self) -> None:
         """Makes ``run`` stop the roles and return."""
@@ -92,7 +92,7 @@ class Process:
         return EXIT_OK if self._failure is None else EXIT_FAILED
 
     async def _start(self) -> None:
-        for part in (*self._roles, *self._doors):
+        for part in (*self._roles, *self._listeners):
             self._started.append(part)
             await part.start()
 

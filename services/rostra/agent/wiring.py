@@ -124,7 +124,7 @@ class Wiring:
         """Returns the channel to a role at this address."""
         is_of_server = role in SERVER_ROLES
         if (address, is_of_server) not in self._channels:
-            connect = self.connector.connect if is_of_server else self.connector.connect_to_role_door
+            connect = self.connector.connect if is_of_server else self.connector.connect_to_role_listener
             self._channels[address, is_of_server] = connect(address)
         return self._channels[address, is_of_server]
 

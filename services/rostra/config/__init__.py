@@ -13,7 +13,7 @@
 ``replica``       rules for a process with ``-servers``
 ``admission``     rules for a node that has its identity from ``-init`` or ``-invite``
 ``layouts``       rules for processes on another host than gossip
-``roles``         rules for roles, upstreams and role doors
+``roles``         rules for roles, upstreams and role listeners
 ``etcd``          rules for a log on etcd
 ``rules``         rules for node, domains, HTTP, server, data directory and watches
 ``network``       rules for addresses and ports

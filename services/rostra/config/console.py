@@ -7,7 +7,7 @@ import re
 from rostra.config.keys import SETTINGS
 from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
-from rostra.config.rows.doors import OLD_CONSOLE_NAMES
+from rostra.config.rows.listeners import OLD_CONSOLE_NAMES
 from rostra.config.values import shown
 
 PATH, DASHBOARDS = "ui_config.content_path", "ui_config.dashboard_url_templates"

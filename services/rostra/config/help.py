@@ -11,7 +11,7 @@ from rostra.common.terminal import width
 from rostra.config.key import Key, Kind, Support
 from rostra.config.keys import FLAGS, GROUPS
 from rostra.config.replica import REFUSED_WITH_SERVERS
-from rostra.config.roles import WITHOUT_DOOR
+from rostra.config.roles import WITHOUT_LISTENER
 from rostra.config.values import render
 
 WIDTH = 100
@@ -122,7 +122,7 @@ def _entry(key: Key, role: str | None) -> str:
     """One flag: how it is written, what it does, whether it does it yet, and where else it can be set."""
     value = "" if key.kind is Kind.BOOL else f" <{_PLACEHOLDERS.get(key.kind, key.kind.value)}>"
     sentences = [key.help]
-    if role in WITHOUT_DOOR and (key.path in REFUSED_WITH_SERVERS or key is FLAGS["dev"]):
+    if role in WITHOUT_LISTENER and (key.path in REFUSED_WITH_SERVERS or key is FLAGS["dev"]):
         sentences.append("Not with -servers.")
     if key.deprecated:
         sentences.append(f"Deprecated: use {key.deprecated}.")

@@ -9,8 +9,8 @@ from rostra.config.key import Key, Support
 from rostra.config.rows.backup import BACKUP
 from rostra.config.rows.definitions import CHECK, SERVICE
 from rostra.config.rows.discovery import AGENTLESS, DISCOVERY, DNS, EXTERNAL_CHECKS, KUBERNETES, QUERIES
-from rostra.config.rows.doors import CONSOLE, HTTP, LIMITS, MESH
 from rostra.config.rows.identity import ADDRESS_KEYS, IDENTITY, PORTS
+from rostra.config.rows.listeners import CONSOLE, HTTP, LIMITS, MESH
 from rostra.config.rows.own import ADMISSION, ENGINE, ROLES, SOURCES
 from rostra.config.rows.security import ACL, TLS
 from rostra.config.rows.server import GOSSIP, JOIN, SERVER

@@ -28,7 +28,7 @@ from rostra.config.public_grpc import settle_public_grpc
 from rostra.config.raw_values import Diagnostics
 from rostra.config.repeated_ids import settle_repeated_ids
 from rostra.config.replica import settle_replica, settle_replica_address
-from rostra.config.roles import check_doors, settle_roles, settle_upstreams
+from rostra.config.roles import check_listeners, settle_roles, settle_upstreams
 from rostra.config.rules import (
     check_agentless,
     check_backups,
@@ -173,7 +173,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
     voters_expected = settle_server(merged, diagnostics, is_dev=is_dev, founds=admitted.founds)
     by_gossip = settle_upstreams(merged, role, dev_dir or merged.values["data_dir"], diagnostics, is_dev=is_dev)
-    check_doors(merged, role, diagnostics, is_dev=is_dev)
+    check_listeners(merged, role, diagnostics, is_dev=is_dev)
     settle_identity(merged, machine, diagnostics)
     settle_domains(merged, diagnostics)
     check_web_origins(merged, diagnostics)

@@ -1,4 +1,4 @@
-"""Rules for addresses and ports: expands templates, derives defaults and advertised addresses, reports conflicts between doors."""
+"""Rules for addresses and ports: expands templates, derives defaults and advertised addresses, reports conflicts between listeners."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from rostra.config.roles import SERVER_ROLES
 from rostra.config.settings import Settings
 from rostra.config.values import from_text, is_template
 
-_TCP_DOORS = (
+_TCP_LISTENERS = (
     ("dns", "dns", "addresses.dns"),
     ("dns_tls", "dns", "addresses.dns"),
     ("http", "gateway", "addresses.http"),
@@ -178,7 +178,7 @@ def _settle_writers(merged: Merged) -> None:
     """With ``0.0.0.0``, a program that connects to ``localhost`` may come from ``::1``. It may write if ``127.0.0.1`` may."""
     path, values = "http_config.allow_write_http_from", merged.values
     ipv4, ipv6 = (any(ip_address(own) in ip_network(network) for network in values[path]) for own in ("127.0.0.1", "::1"))
-    if ipv4 and not ipv6 and any(implies_ipv6(values[f"addresses.{door}"]) for door in ("http", "https", "grpc")):
+    if ipv4 and not ipv6 and any(implies_ipv6(values[f"addresses.{listener}"]) for listener in ("http", "https", "grpc")):
         merged.derive(path, (*values[path], "::1/128"), merged.origins[path])
 
 
@@ -250,14 +250,14 @@ def _avoid_loopback(private: tuple[InterfaceAddress, ...], diagnostics: Diagnost
 
 
 def _check_sockets(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Reports two doors on the same unix socket, and an unknown owner of the sockets."""
-    doors = [(f"addresses.{name}", one) for name in ("dns", "http", "https", "grpc") if f"addresses.{name}" in merged.given
+    """Reports two listeners on the same unix socket, and an unknown owner of the sockets."""
+    listeners = [(f"addresses.{name}", one) for name in ("dns", "http", "https", "grpc") if f"addresses.{name}" in merged.given
              for one in merged.values[f"addresses.{name}"] if one.startswith(UNIX)]  # fmt: skip
     owners: dict[str, str] = {}
-    for path, socket in doors:
+    for path, socket in listeners:
         if owners.setdefault(socket, path) != path:
             diagnostics.problem(merged.origin(path), f"{owners[socket]} and {path} are both at {socket}")
-    if doors:
+    if listeners:
         try:
             Ownership.of(*(merged.values[f"unix_sockets.{name}"] for name in ("user", "group", "mode")))
         except ValueError as error:
@@ -265,11 +265,11 @@ def _check_sockets(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Reports two TCP doors of this process with the same address and port."""
-    doors = [(f"ports.{name}", merged.values[f"ports.{name}"], _listed(merged.values[path])) for name, role, path in _TCP_DOORS
+    """Reports two TCP listeners of this process with the same address and port."""
+    listeners = [(f"ports.{name}", merged.values[f"ports.{name}"], _listed(merged.values[path])) for name, role, path in _TCP_LISTENERS
              if role in merged.values["roles"]]  # fmt: skip
-    for position, (path, port, addresses) in enumerate(doors):
-        for other_path, other_port, other_addresses in doors[:position]:
+    for position, (path, port, addresses) in enumerate(listeners):
+        for other_path, other_port, other_addresses in listeners[:position]:
             if port == other_port and port > 0 and (shared := _shared(addresses, other_addresses)):
                 culprit = path if path in merged.given or other_path not in merged.given else other_path
                 diagnostics.problem(merged.origin(culprit), f"{other_path} and {path} are both {port} on {shared}")

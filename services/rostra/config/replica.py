@@ -10,7 +10,7 @@ from typing import Final
 from rostra.config.addresses.machine import Machine, is_unspecified
 from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
-from rostra.config.roles import WITHOUT_DOOR
+from rostra.config.roles import WITHOUT_LISTENER
 from rostra.config.rules import LABEL_MAX
 
 DIRECTORY_PREFIX: Final = "rostra-replica-"
@@ -47,7 +47,7 @@ def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnosti
     if not values["servers"]:
         return
     roles = (role,) if role is not None else values["roles"]
-    if is_dev or not roles or not WITHOUT_DOOR.issuperset(roles):
+    if is_dev or not roles or not WITHOUT_LISTENER.issuperset(roles):
         diagnostics.problem(
             origin,
             "servers is only for rostra dns, rostra gateway and rostra agent -roles dns,gateway, without -dev; "
@@ -73,7 +73,7 @@ def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnosti
 def settle_replica_address(merged: Merged, machine: Machine) -> None:
     """Decides the address that a replica reports of itself. No other process dials it, so a machine with several is no problem."""
     values = merged.values
-    is_without_node = WITHOUT_DOOR.issuperset(values["roles"]) and not values["upstreams.gossip"]
+    is_without_node = WITHOUT_LISTENER.issuperset(values["roles"]) and not values["upstreams.gossip"]
     if is_without_node and not values["advertise_addr"]:
         found = (values["bind_addr"], *(each.address for each in (*machine.private(), *machine.ipv6())), "127.0.0.1")
         merged.derive("advertise_addr", next(each for each in found if each and not is_unspecified(each)), "this machine")

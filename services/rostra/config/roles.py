@@ -27,8 +27,8 @@ CLIENT_ROLES = ("gossip", "dns", "gateway", "local")
 SERVER_ROLES = frozenset({"consensus", "catalog"})
 KEEPERS = frozenset({"gossip", "consensus", "local"})
 """Roles that store data in the data directory."""
-WITHOUT_DOOR = frozenset({"gateway", "dns"})
-"""Roles without role door, because no other role calls them."""
+WITHOUT_LISTENER = frozenset({"gateway", "dns"})
+"""Roles without role listener, because no other role calls them."""
 
 SOCKET = "unix:{data_dir}/{role}.sock"
 
@@ -65,7 +65,7 @@ def settle_upstreams(merged: Merged, role: str | None, directory: str, diagnosti
         for upstream in NEEDS[name]:
             if upstream not in here:
                 needed.setdefault(upstream, name)
-    if WITHOUT_DOOR.issuperset(here) and not (directory or merged.values["upstreams.gossip"] or merged.values["upstreams.local"]):
+    if WITHOUT_LISTENER.issuperset(here) and not (directory or merged.values["upstreams.gossip"] or merged.values["upstreams.local"]):
         if not merged.values["upstreams.catalog"] and not {"upstreams.catalog", "data_dir"} & diagnostics.bad_paths:
             problem = _lacks(needed["catalog"], "catalog", is_dev=is_dev)
             diagnostics.problem("-catalog", problem if is_dev else f"{problem}; or run a replica with -servers")
@@ -100,11 +100,11 @@ def _settle_wants(merged: Merged, here: set[str], directory: str) -> None:
             merged.derive(f"upstreams.{upstream}", (socket,), merged.origins["data_dir"])
 
 
-def check_doors(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> None:
+def check_listeners(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> None:
     """Reports a single role that other roles cannot reach, and an observer that is not a catalog."""
     if merged.values["observer"] and "catalog" not in merged.values["roles"]:
         diagnostics.problem(merged.origin("observer"), "only the role catalog can be an observer")
-    if role is None or role in WITHOUT_DOOR or is_dev or merged.values["data_dir"]:
+    if role is None or role in WITHOUT_LISTENER or is_dev or merged.values["data_dir"]:
         return
     if not merged.values["grpc_addr"] and not {"data_dir", "grpc_addr"} & diagnostics.bad_paths:
         advice = "add -data-dir for a socket in that directory, or -grpc-addr for TCP"

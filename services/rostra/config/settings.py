@@ -36,8 +36,8 @@ class Identity(Group, frozen=True):
 
 
 class Addresses(Group, frozen=True):
-    """Addresses of the doors: IP addresses; ``dns``, ``http``, ``https`` and ``grpc`` may also have ``unix://PATH``. ``advertise`` is empty
-    only if gossip runs in another process."""
+    """Addresses of the listeners: IP addresses; ``dns``, ``http``, ``https`` and ``grpc`` may also have ``unix://PATH``. ``advertise`` is
+    empty only if gossip runs in another process."""
 
     bind: str
     advertise: str
@@ -58,7 +58,7 @@ class Addresses(Group, frozen=True):
 
 
 class Ports(Group, frozen=True):
-    """Ports of the doors; -1: off. Not every door can be switched off."""
+    """Ports of the listeners; -1: off. Not every listener can be switched off."""
 
     dns: int
     dns_tls: int
@@ -276,7 +276,7 @@ class Limits(Group, frozen=True):
 
 
 class Http(Group, frozen=True):
-    """The HTTP door."""
+    """The HTTP listener."""
 
     block_endpoints: tuple[str, ...]
     response_headers: dict[str, str]
@@ -386,12 +386,12 @@ class TlsSettings(Group, frozen=True):
 
 
 class Tls(Group, frozen=True):
-    """``https`` also serves DNS over TLS; ``internal_rpc`` is the server port, role doors on TCP, and connections to them."""
+    """``https`` also serves DNS over TLS; ``internal_rpc`` is the server port, role listeners on TCP, and connections to them."""
 
     https: TlsSettings
     grpc: TlsSettings
     internal_rpc: TlsSettings
-    """In a process without these doors, it may have authorities and no certificate."""
+    """In a process without these listeners, it may have authorities and no certificate."""
     for_checks: bool = False
     server_name: str = ""
 
@@ -483,7 +483,7 @@ class Roles(Group, frozen=True):
     catalog_by_gossip: bool
     """Whether the catalogs are those of the servers in the gossip member list. ``catalog`` is then empty."""
     grpc_addr: str
-    """TCP address of the role door; empty: only the socket in the data directory, if there is one."""
+    """TCP address of the role listener; empty: only the socket in the data directory, if there is one."""
     full_gateway: bool
     observer: bool
     servers: tuple[str, ...]

@@ -100,7 +100,7 @@ def _source(merged: Merged, section: str, name: str) -> str:
     return next((path for path in ways if path in merged.given), "")
 
 
-def _has_door_for_agents(merged: Merged) -> bool:
+def _has_listener_for_agents(merged: Merged) -> bool:
     return "consensus" in merged.values["roles"] or bool(merged.values["grpc_addr"])
 
 
@@ -129,8 +129,8 @@ def _settle_agents(merged: Merged, diagnostics: Diagnostics) -> None:
     """Decides between mutual TLS, TLS to the servers only, and plaintext. A demand for TLS never leads to plaintext."""
     values, demands = merged.values, _demands(merged, AGENTS)
     has_certificate, has_authority = bool(values["tls.internal_rpc.cert_file"]), _has_authority(merged, AGENTS)
-    has_door = _has_door_for_agents(merged)
-    if has_authority and not has_certificate and not has_door:
+    has_listener = _has_listener_for_agents(merged)
+    if has_authority and not has_certificate and not has_listener:
         merged.derive("tls.internal_rpc.verify_incoming", False, "no port for other agents")
         if not _source(merged, AGENTS, "verify_outgoing").startswith("tls."):  # so that the effective configuration means the same
             merged.derive("tls.internal_rpc.verify_outgoing", True, "with an authority")
@@ -139,7 +139,7 @@ def _settle_agents(merged: Merged, diagnostics: Diagnostics) -> None:
         if not _source(merged, AGENTS, "verify_incoming"):
             merged.derive("tls.internal_rpc.verify_incoming", True, "with a certificate")
     else:
-        needed = (("ca_file (or ca_path)", has_authority), ("cert_file and key_file", has_certificate or not has_door))
+        needed = (("ca_file (or ca_path)", has_authority), ("cert_file and key_file", has_certificate or not has_listener))
         missing = ", ".join(name for name, is_there in needed if not is_there)
         files = [_source(merged, AGENTS, name) for name in FILES if values[f"tls.internal_rpc.{name}"]]
         for source in demands or [source for source in files[:1] if source.startswith("tls.internal_rpc.")]:
@@ -202,13 +202,13 @@ def _check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def warn_of_plaintext(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Warns of each door that other machines can reach without TLS. Must run after ``settle_access``."""
-    for door, path, address, danger in _plaintext_doors(merged):
+    """Warns of each listener that other machines can reach without TLS. Must run after ``settle_access``."""
+    for listener, path, address, danger in _plaintext_listeners(merged):
         host = address.rpartition(":")[0].strip("[]")
         if not is_local(host) or is_unspecified(host):
-            diagnostics.warn(merged.origin(path), f"the {door} at {address} is {danger}")
+            diagnostics.warn(merged.origin(path), f"the {listener} at {address} is {danger}")
     if (
-        _has_door_for_agents(merged)
+        _has_listener_for_agents(merged)
         and merged.values["tls.internal_rpc.cert_file"]
         and not merged.values["tls.internal_rpc.verify_incoming"]
     ):
@@ -228,16 +228,16 @@ def check_grpc_protocol(merged: Merged, diagnostics: Diagnostics) -> None:
             diagnostics.warn(f"tls.grpc.{name}", f"it differs from tls.internal_rpc.{name}: both accept only what both settings permit")
 
 
-def _plaintext_doors(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
-    """Yields the name of a door, the path of its address setting, ``HOST:PORT``, and what is wrong with it."""
+def _plaintext_listeners(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
+    """Yields the name of a listener, the path of its address setting, ``HOST:PORT``, and what is wrong with it."""
     values = merged.values
     has_agents_tls = bool(values["tls.internal_rpc.cert_file"])
     needs_token = values["acl.enabled"] and values["acl.default_policy"] == "deny" and not values["acl.report_only"]
 
-    def danger(of_open_door: str) -> str:
+    def danger(of_open_listener: str) -> str:
         if needs_token:
             return "not encrypted: anyone who can read its traffic gets the tokens that callers send"
-        return f"neither encrypted nor authenticated: anyone who can connect to it {of_open_door}"
+        return f"neither encrypted nor authenticated: anyone who can connect to it {of_open_listener}"
 
     if values["grpc_addr"] and not has_agents_tls:  # access control does not cover consensus and gossip there
         full_control = "neither encrypted nor authenticated: anyone who can connect to it has full control of this node"
@@ -246,8 +246,8 @@ def _plaintext_doors(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
         address = host_port(values["bind_addr"], values["ports.server"])
         yield "server port", "bind_addr", address, danger("can write to the catalog and take part in Raft")
     if "gateway" in values["roles"]:
-        for door, name, is_secure in (("HTTP port", "http", False), ("gRPC port", "grpc", bool(values["tls.grpc.cert_file"]))):
+        for listener, name, is_secure in (("HTTP port", "http", False), ("gRPC port", "grpc", bool(values["tls.grpc.cert_file"]))):
             hosts = [host for host in values[f"addresses.{name}"] if not host.startswith(UNIX)]
             for host in hosts if values[f"ports.{name}"] > 0 and not is_secure else ():
                 path = f"addresses.{name}" if f"addresses.{name}" in merged.given else "client_addr"
-                yield door, path, host_port(host, values[f"ports.{name}"]), danger("can read and write the catalog")
+                yield listener, path, host_port(host, values[f"ports.{name}"]), danger("can read and write the catalog")

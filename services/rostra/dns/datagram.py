@@ -31,7 +31,7 @@ Address = tuple[Any, ...]
 Ancillary = list[tuple[int, int, bytes]]
 
 
-class DatagramDoor:
+class DatagramListener:
     """One UDP socket. Answers questions until ``close``."""
 
     def __init__(self, responder: Responder, udp: socket.socket) -> None:

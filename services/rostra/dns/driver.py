@@ -11,10 +11,10 @@ from functools import partial
 from typing import Final
 
 from rostra.common.model.addresses import host_port
-from rostra.common.net.accepting import Listener
+from rostra.common.net.accepting import Acceptor
 from rostra.common.net.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports, remove_closed_socket
 from rostra.common.taken_ports import TakenPorts
-from rostra.dns.datagram import DatagramDoor
+from rostra.dns.datagram import DatagramListener
 from rostra.dns.responder import Responder
 from rostra.dns.stream import Connection, Connections
 from rostra.errors import AddressTaken, RostraError
@@ -37,8 +37,8 @@ class Driver:
         self._responder = responder
         settings = responder.settings
         self._connections = Connections(settings.max_connections, settings.max_connections_per_client)
-        self._datagram_doors: list[DatagramDoor] = []
-        self._servers: list[Listener] = []
+        self._datagram_listeners: list[DatagramListener] = []
+        self._servers: list[Acceptor] = []
         self._paths: list[str] = []
         self._ports = ports
         self._unserved: list[tuple[socket.socket, ssl.SSLContext | None]] = []
@@ -67,9 +67,9 @@ class Driver:
         while self._unserved:
             opened, tls = self._unserved.pop(0)
             if opened.type is socket.SOCK_DGRAM:
-                self._datagram_doors.append(DatagramDoor(self._responder, opened))
+                self._datagram_listeners.append(DatagramListener(self._responder, opened))
             else:
-                self._servers.append(Listener("dns", opened, self._connect, tls=tls, handshake_timeout_s=_HANDSHAKE_TIMEOUT_S))
+                self._servers.append(Acceptor("dns", opened, self._connect, tls=tls, handshake_timeout_s=_HANDSHAKE_TIMEOUT_S))
 
     async def hand_over(self) -> None:
         """If another process serves the ports, leaves new questions to it, and answers those that this one has taken."""
@@ -77,8 +77,8 @@ class Driver:
             return
         await self._taken.close()
         self._paths = []
-        for door in self._datagram_doors:
-            door.stop_reading()
+        for listener in self._datagram_listeners:
+            listener.stop_reading()
         await asyncio.gather(*(server.finish() for server in self._servers))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(HAND_OVER_S):
@@ -92,15 +92,15 @@ class Driver:
         await self._taken.close()
         while self._unserved:
             self._unserved.pop()[0].close()
-        for door in self._datagram_doors:
-            door.close()
+        for listener in self._datagram_listeners:
+            listener.close()
         for server in self._servers:
             server.close()
         for connection in tuple(self._connections.open):
             connection.close()
         for path in self._paths:
             remove_closed_socket(path)
-        self._datagram_doors, self._servers, self._paths = [], [], []
+        self._datagram_listeners, self._servers, self._paths = [], [], []
 
     async def _listen(self, address: str) -> None:
         settings = self._responder.settings
@@ -132,13 +132,13 @@ class Driver:
         if self._is_serving:
             self.serve()
 
-    def _add(self, opened: socket.socket, door: str, tls: ssl.SSLContext | None = None) -> None:
+    def _add(self, opened: socket.socket, listener: str, tls: ssl.SSLContext | None = None) -> None:
         """Adds a socket, and the one for IPv6 that ``0.0.0.0`` implies."""
         settings, (address, port) = self._responder.settings, opened.getsockname()[:2]
         self._unserved.append((opened, tls))
         if address != ALL_IPV4:
             return
-        if implied := self._ports.implied_port(door, settings.addresses, port, opened.type, reuse_port=settings.shares_port):
+        if implied := self._ports.implied_port(listener, settings.addresses, port, opened.type, reuse_port=settings.shares_port):
             self._unserved.append((implied, tls))
 
     def _listen_on_path(self, path: str) -> None:

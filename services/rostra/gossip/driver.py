@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
-from rostra.common.net.accepting import Listener, as_streams
+from rostra.common.net.accepting import Acceptor, as_streams
 from rostra.common.net.port_budgets import budget_of
 from rostra.connecting.streams import write_if_open
 from rostra.gossip.core import Core
@@ -73,11 +73,11 @@ class Driver:
     async def run(self, ready: asyncio.Event) -> None:
         """Serves until cancelled. Raises any error that the core raises."""
         udp, tcp = self._sockets
-        server: Listener | None = None
+        server: Acceptor | None = None
         async with asyncio.TaskGroup() as self._tasks:
             try:
                 self._packets = await PacketSocket.open(udp, self._on_packet, self.counters)
-                server = Listener(self._port_name, tcp, as_streams(self._on_connection, _READ_BYTES))
+                server = Acceptor(self._port_name, tcp, as_streams(self._on_connection, _READ_BYTES))
                 self._flush()
                 ready.set()
                 await self._failure

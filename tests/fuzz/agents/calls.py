@@ -14,7 +14,7 @@ from google.protobuf import message_factory
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 
 import rostra.v1
-from rostra.common.listener.who_may_call import SERVICES_OF, Listener, offered
+from rostra.common.listener.who_may_call import SERVICES_OF, ListenerKind, offered
 from rostra.common.rpc.fields import is_repeated
 from rostra.v1 import catalog_pb2, command_pb2, common_pb2
 
@@ -68,16 +68,16 @@ def _path(method: MethodDescriptor) -> str:
 
 
 class Calls:
-    """Makes calls to the ports of an agent, and to its role doors. Raft has a class of its own."""
+    """Makes calls to the ports of an agent, and to its role listeners. Raft has a class of its own."""
 
     def __init__(self) -> None:
-        public = [method for service in SERVICES for method in service_methods(service) if _path(method) in offered(Listener.GRPC_PORT)]
+        public = [method for service in SERVICES for method in service_methods(service) if _path(method) in offered(ListenerKind.GRPC_PORT)]
         between = [
             method for service in ("CatalogStreamService", "CatalogService", "SnapshotService") for method in service_methods(service)
         ]
-        between += [method for method in service_methods("ConsensusService") if _path(method) in offered(Listener.SERVER_PORT)]
+        between += [method for method in service_methods("ConsensusService") if _path(method) in offered(ListenerKind.SERVER_PORT)]
         roles = [method for services in SERVICES_OF.values() for service in services for method in service_methods(service)]
-        self._doors = [
+        self._listeners = [
             ("server", "gRPC", public),
             ("client", "gRPC", public),
             ("server", "server port", between),
@@ -85,13 +85,13 @@ class Calls:
         ]
 
     def make(self, rng: random.Random) -> Message:
-        agent, door, methods = rng.choice(self._doors)
+        agent, listener, methods = rng.choice(self._listeners)
         method = rng.choice(methods)
         parts = requests(method, rng)
-        if door != "role door" and rng.random() < 0.1:
+        if listener != "role door" and rng.random() < 0.1:
             frames = http2(_path(method), parts)
-            return Message(agent, door, (mutate(frames, [frames], rng),))
-        return Message(agent, door, parts, _path(method))
+            return Message(agent, listener, (mutate(frames, [frames], rng),))
+        return Message(agent, listener, parts, _path(method))
 
 
 def requests(method: MethodDescriptor, rng: random.Random) -> tuple[bytes, ...]:

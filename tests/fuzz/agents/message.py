@@ -1,4 +1,4 @@
-"""What is sent to an agent: bytes, by which door, and to which of the two."""
+"""What is sent to an agent: bytes, by which listener, and to which of the two."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ STORE_ID = "44444444-4444-4444-8444-444444444444"
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """``door`` is a name from ``pair.DOORS``. Of a gRPC call, which has a ``method``, the ``parts`` are requests; else they are written one
-    after the other."""
+    """``listener`` is a name from ``pair.DOORS``. Of a gRPC call, which has a ``method``, the ``parts`` are requests; else they are written
+    one after the other."""
 
     agent: str
-    door: str
+    listener: str
     parts: tuple[bytes, ...]
     method: str = ""
 
     def __str__(self) -> str:
         shown = ", ".join(part[:2000].hex() + ("…" if len(part) > 2000 else "") for part in self.parts)
-        return f"to the {self.door} of the {self.agent}{self.method and ', '}{self.method}: {shown}"
+        return f"to the {self.listener} of the {self.agent}{self.method and ', '}{self.method}: {shown}"

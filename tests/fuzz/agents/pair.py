@@ -28,7 +28,7 @@ from .message import CLIENT_ID, CLUSTER_ID, SERVER_ID, STORE_ID, Message
 
 ADDRESSES: Final = {"server": "127.0.42.1", "client": "127.0.42.2"}
 IDS: Final = {"server": SERVER_ID, "client": CLIENT_ID}
-DOORS: Final = {
+LISTENERS: Final = {
     "LAN gossip packet": 8301, "LAN gossip stream": 8301, "WAN gossip packet": 8302, "WAN gossip stream": 8302,
     "DNS packet": 8600, "DNS stream": 8600, "DNS over TLS": 853, "HTTP": 8500, "HTTPS": 8501, "HTTPS without TLS": 8501,
     "gRPC": 8502, "server port": 8300, "metrics": 9102, "role door": 0,
@@ -83,10 +83,10 @@ class Pair:
         self._others.close()
 
     def place(self, message: Message) -> tuple[str, int]:
-        return ADDRESSES[message.agent], DOORS[message.door]
+        return ADDRESSES[message.agent], LISTENERS[message.listener]
 
     def socket_path(self, message: Message) -> str:
-        """Of the role door that serves the method."""
+        """Of the role listener that serves the method."""
         service = message.method.split("/")[1].removeprefix("rostra.v1.")
         role = {"GossipService": "gossip", "ConsensusService": "consensus", "AgentService": "local", "DnsService": "dns"}.get(
             service, "catalog"

@@ -43,7 +43,7 @@ class Sender:
 
     def send(self, messages: Sequence[Message]) -> None:
         """Returns when all have been taken."""
-        packets = [message for message in messages if message.door.endswith("packet")]
+        packets = [message for message in messages if message.listener.endswith("packet")]
         for start in range(0, len(packets), DATAGRAMS):
             for message in packets[start : start + DATAGRAMS]:
                 for part in message.parts:
@@ -52,7 +52,7 @@ class Sender:
                 for protocol in ("gossip", "DNS"):
                     with contextlib.suppress(Exception):  # the agents are looked at afterwards
                         PROTOCOLS[protocol](address)
-        others = [message for message in messages if not message.door.endswith("packet")]
+        others = [message for message in messages if not message.listener.endswith("packet")]
         for message in others:
             if message.method:
                 self._channel(message)
@@ -72,7 +72,7 @@ class Sender:
 
     def _connected(self, message: Message) -> socket.socket:
         stream = socket.create_connection(self._pair.place(message), timeout=5)
-        if message.door not in ENCRYPTED:
+        if message.listener not in ENCRYPTED:
             return stream
         with contextlib.ExitStack() as undo:
             undo.enter_context(stream)

@@ -1,4 +1,4 @@
-"""Raft, proposals and role doors take calls only from servers: by certificate where names are checked, otherwise by ticket."""
+"""Raft, proposals and role listeners take calls only from servers: by certificate where names are checked, otherwise by ticket."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from rostra.common.listener.who_may_call import Listener, Only, offered
+from rostra.common.listener.who_may_call import ListenerKind, Only, offered
 from rostra.v1 import consensus_pb2, raft_pb2
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
@@ -41,8 +41,8 @@ def port_of(server: Machine) -> str:
     return f"{server.host}:{server.ports.server}"
 
 
-def open_to(address: str, listener: Listener = Listener.SERVER_PORT, **caller: Any) -> set[str]:
-    """The methods that the door judges, and that it does not refuse this caller. The requests are empty."""
+def open_to(address: str, listener: ListenerKind = ListenerKind.SERVER_PORT, **caller: Any) -> set[str]:
+    """The methods that the listener judges, and that it does not refuse this caller. The requests are empty."""
     judged = [path for path, who in offered(listener).items() if isinstance(who, Only)]
     found = {path: call(address, path, **caller) for path in judged}
     assert "UNAVAILABLE" not in found.values(), found
@@ -189,18 +189,18 @@ def test_where_names_are_checked_only_the_certificate_of_a_server_of_this_datace
     domain = "-domain=example.org"
     flags = [ACL, tls_flag(made(pki, "server", domain)), domain, f"-grpc-addr={NETWORK}.31:{Ports.free(f'{NETWORK}.31').grpc}"]
     with started(servers_in(tmp_path, 1, flags, first_host=31, network=NETWORK)) as servers:
-        (server,), door = servers.machines, flags[-1].partition("=")[2]
+        (server,), listener = servers.machines, flags[-1].partition("=")[2]
         client, cli = made(pki, "client", domain), made(pki, "cli", domain)
         for stranger in (cli, made(pki, "server"), made(pki, "server", domain, "-dc=dc2")):
             assert_closed_and_working(servers, certificate=stranger)
         assert open_to(port_of(server), certificate=client) == FOR_AGENTS | {"ListRoles"}
-        assert open_to(door, Listener.ROLE_DOOR, certificate=cli) == set()
+        assert open_to(listener, ListenerKind.ROLE_DOOR, certificate=cli) == set()
         reads = {"GetStatus", "ListMembers", "WatchMembers", "ListCoordinates", "WatchUserEvents"}
-        assert open_to(door, Listener.ROLE_DOOR, certificate=client) == reads | FOR_AGENTS
-        assert open_to(door, Listener.ROLE_DOOR, certificate=cli, token=token_with(server, 'keyring = "read"')) == {"ListKeys"}
+        assert open_to(listener, ListenerKind.ROLE_DOOR, certificate=client) == reads | FOR_AGENTS
+        assert open_to(listener, ListenerKind.ROLE_DOOR, certificate=cli, token=token_with(server, 'keyring = "read"')) == {"ListKeys"}
         another = made(pki, "server", domain)
         assert call(port_of(server), f"{CONSENSUS}Propose", certificate=another) == "INVALID_ARGUMENT"
-        assert call(door, f"{CONSENSUS}Attach", certificate=another) == "INVALID_ARGUMENT"
+        assert call(listener, f"{CONSENSUS}Attach", certificate=another) == "INVALID_ARGUMENT"
         assert OPEN_WARNING not in server.process.output
 
 
@@ -226,23 +226,23 @@ def test_without_access_control_consuls_certificates_protect_the_log_and_operato
 def test_the_roles_of_a_client_node_meet_with_its_certificate_and_another_client_needs_a_token(tmp_path: Path, pki: Pki) -> None:
     with started(servers_in(tmp_path, 1, [ACL, tls_flag(made(pki, "server"))], first_host=51, network=NETWORK)) as servers:
         (server,), host, own, other = servers.machines, f"{NETWORK}.52", made(pki, "client"), made(pki, "client")
-        door = f"{host}:{server.ports.grpc}"
-        command = ["gossip", "-node=c", "-datacenter=dc1", f"-bind={host}", f"-grpc-addr={door}", f"-data-dir={tmp_path}/c", ACL]
+        listener = f"{host}:{server.ports.grpc}"
+        command = ["gossip", "-node=c", "-datacenter=dc1", f"-bind={host}", f"-grpc-addr={listener}", f"-data-dir={tmp_path}/c", ACL]
         joining = [*server.ports.flags("serf_lan"), f"-retry-join={server.host}:{server.ports.serf_lan}", tls_flag(own)]
         gossip = Running(prepared_rostra(), tmp_path / "gossip", [*command, *joining])
         try:
             token = token_with(server, 'agent "c" { policy = "write" }')
-            eventually(lambda: call(door, f"{GOSSIP}SetTags", certificate=other, token=token) == "OK", 30, "a server judges the token")
-            assert call(door, f"{GOSSIP}SetTags", certificate=other) == REFUSED
-            assert call(door, f"{GOSSIP}ListKeys", certificate=other, token=token) == REFUSED
+            eventually(lambda: call(listener, f"{GOSSIP}SetTags", certificate=other, token=token) == "OK", 30, "a server judges the token")
+            assert call(listener, f"{GOSSIP}SetTags", certificate=other) == REFUSED
+            assert call(listener, f"{GOSSIP}ListKeys", certificate=other, token=token) == REFUSED
             server.kill()
-            assert call(door, f"{GOSSIP}SetTags", certificate=other, token=token) == "UNAVAILABLE"
-            assert call(door, f"{GOSSIP}SetTags", certificate=own) == "OK"
+            assert call(listener, f"{GOSSIP}SetTags", certificate=other, token=token) == "UNAVAILABLE"
+            assert call(listener, f"{GOSSIP}SetTags", certificate=own) == "OK"
         finally:
             gossip.kill()
 
 
-def test_consensus_without_the_acl_block_follows_its_catalog_and_a_plain_role_door_is_warned_of(tmp_path: Path) -> None:
+def test_consensus_without_the_acl_block_follows_its_catalog_and_a_plain_role_listener_is_warned_of(tmp_path: Path) -> None:
     host = f"{NETWORK}.61"
     ports = Ports.free(host)
     shared = ["agent", "-server", "-bootstrap", f"-bind={host}", f"-data-dir={tmp_path}/data", "-serf-wan-port=-1"]

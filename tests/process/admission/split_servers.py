@@ -27,8 +27,8 @@ class SecureSplit:
 
     def start_on(self, host: Machine) -> Machine:
         roles = dict(zip(self.hosts, ("gossip", "consensus", "catalog"), strict=True))
-        doors = [f"-{'grpc-addr' if each is host else role}={each.host}:{self.port}" for each, role in roles.items()]
-        line = (*self.flags, f"-advertise={host.host}", *doors)
+        listeners = [f"-{'grpc-addr' if each is host else role}={each.host}:{self.port}" for each, role in roles.items()]
+        line = (*self.flags, f"-advertise={host.host}", *listeners)
         if host is self.front:
             return host.start(*line, "-server", "-roles=gossip,local,dns,gateway")
         return host.start(*line, roles=[roles[host]])

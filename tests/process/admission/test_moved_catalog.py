@@ -23,10 +23,10 @@ def with_only_ip_addresses(text, name):
     return f"-invite={replace(invite, addresses=(address,)).text}"
 
 
-def assert_reads_only_members(replica, door):
+def assert_reads_only_members(replica, listener):
     files = [next(replica.data.rglob(name)).read_bytes() for name in ("authority.pem", "node-key.pem", "node.pem")]
     options = [("grpc.ssl_target_name_override", "server.dc1.consul"), ("grpc.enable_http_proxy", 0)]
-    with grpc.secure_channel(door, grpc.ssl_channel_credentials(*files), options) as channel:
+    with grpc.secure_channel(listener, grpc.ssl_channel_credentials(*files), options) as channel:
         gossip = gossip_pb2_grpc.GossipServiceStub(channel)
         assert gossip.ListMembers(gossip_pb2.ListMembersRequest(), timeout=SOON_S).members
         with pytest.raises(grpc.RpcError, match="PERMISSION_DENIED"):

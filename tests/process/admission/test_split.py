@@ -28,7 +28,7 @@ def have_same_secrets(*hosts):
     return all(secrets_of(each) == secrets_of(hosts[0]) for each in hosts)
 
 
-def codes_at_role_doors(server, caller):
+def codes_at_role_listeners(server, caller):
     """How consensus answers ``Attach`` and gossip ``SetTags``, with the certificate of ``caller``."""
     files = [(caller.data / "admission" / name).read_bytes() for name in ("authority.pem", "node-key.pem", "node.pem")]
 
@@ -59,11 +59,11 @@ def test_a_sole_server_outlives_rotations_lost_directories_and_the_loss_of_all_h
         assert front.api.put("/v1/kv/kept", "value").is_success
 
         # These could never become a part of the server.
-        door = f"-gossip={front.host}:{server.port}"
-        without_key = site.machine("s1").start(file, door, roles=["local"])
+        listener = f"-gossip={front.host}:{server.port}"
+        without_key = site.machine("s1").start(file, listener, roles=["local"])
         intruding = site.machine("s1")
         intruding.data = server.consensus.data
-        intruding.start(*server.flags, door, roles=["local"])
+        intruding.start(*server.flags, listener, roles=["local"])
         assert "-node-key-file" in without_key.refusal()
         assert "give each process its own -data-dir" in intruding.refusal()
 
@@ -110,8 +110,8 @@ def test_a_server_among_three_catches_up_returns_without_its_directories_and_is_
             each.start(*line)
         one.serves()
         server.front.serves()
-        assert codes_at_role_doors(server, one) == {grpc.StatusCode.PERMISSION_DENIED}
-        assert not codes_at_role_doors(server, server.catalog) & {grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAVAILABLE}
+        assert codes_at_role_listeners(server, one) == {grpc.StatusCode.PERMISSION_DENIED}
+        assert not codes_at_role_listeners(server, server.catalog) & {grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAVAILABLE}
 
         # Both miss a change of the CA. The catalog also lacks the file with which it could start without gossip.
         for host in (server.catalog, server.consensus):
@@ -149,6 +149,6 @@ def test_a_server_among_three_catches_up_returns_without_its_directories_and_is_
 def test_roles_that_share_a_directory_need_no_key_file_and_start_in_any_order(tmp_path):
     with site_in(tmp_path) as site:
         server = site.machine("s1")
-        file, door = init(site, server), f"{server.host}:{free_port()}"
-        server.start(file, f"-gossip={door}", "-roles=local,dns,gateway").processes[0].wait_for_line("waiting for the process", SOON_S)
-        server.start(file, "-bootstrap-expect=1", f"-grpc-addr={door}", "-roles=gossip,consensus,catalog").serves()
+        file, listener = init(site, server), f"{server.host}:{free_port()}"
+        server.start(file, f"-gossip={listener}", "-roles=local,dns,gateway").processes[0].wait_for_line("waiting for the process", SOON_S)
+        server.start(file, "-bootstrap-expect=1", f"-grpc-addr={listener}", "-roles=gossip,consensus,catalog").serves()

@@ -38,11 +38,11 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 def start(servers: Site, tmp_path: Path) -> Iterator[Start]:
     """Starts a program, and returns when it is registered."""
     program = Program([sys.executable, str(Path(__file__).with_name("program.py"))], this_rostra().environment)
-    doors = [f"{server.host}:{server.ports.grpc}" for server in servers.machines]
+    listeners = [f"{server.host}:{server.ports.grpc}" for server in servers.machines]
     processes: list[Running] = []
 
     def start(service: str) -> Running:
-        processes.append(Running(program, tmp_path / service, [service, str(GRACE_S), *doors]))
+        processes.append(Running(program, tmp_path / service, [service, str(GRACE_S), *listeners]))
         processes[-1].wait_for_line("-", 30)
         return processes[-1]
 

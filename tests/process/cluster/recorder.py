@@ -100,10 +100,10 @@ def recording(outside: str, inside: str, certificates: Path) -> Iterator[Recorde
     ]
     with grpc.secure_channel(inside, credentials, options) as channel, ThreadPoolExecutor(64) as threads:
         recorder = Recorder(channel)
-        door = grpc.server(threads, [recorder], options=[("grpc.http2.max_ping_strikes", 0)])
-        door.add_secure_port(outside, grpc.ssl_server_credentials([pair("server")]))
-        door.start()
+        listener = grpc.server(threads, [recorder], options=[("grpc.http2.max_ping_strikes", 0)])
+        listener.add_secure_port(outside, grpc.ssl_server_credentials([pair("server")]))
+        listener.start()
         try:
             yield recorder
         finally:
-            door.stop(None).wait()
+            listener.stop(None).wait()

@@ -33,11 +33,11 @@ def test_a_miswired_process_exits_and_names_the_flag_and_both_nodes(tmp_path):
             assert "attached to consensus" not in process.output.replace("not attached", "")
             return process.output
 
-        assert "catalog of node beta" in error_of("consensus", "-catalog", other.doors["catalog"])
-        assert "node beta" in error_of("consensus", "-gossip", other.doors["gossip"])
-        assert "leads to gossip" in error_of("catalog", "-consensus", own.doors["gossip"])
+        assert "catalog of node beta" in error_of("consensus", "-catalog", other.listeners["catalog"])
+        assert "node beta" in error_of("consensus", "-gossip", other.listeners["gossip"])
+        assert "leads to gossip" in error_of("catalog", "-consensus", own.listeners["gossip"])
         other.running["catalog"].kill()
-        assert "consensus of node beta" in error_of("catalog", "-consensus", other.doors["consensus"])
+        assert "consensus of node beta" in error_of("catalog", "-consensus", other.listeners["consensus"])
 
         own.commands["catalog"].append("-observer")
         own.start_one("catalog")

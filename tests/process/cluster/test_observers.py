@@ -30,13 +30,13 @@ class Observed:
 
     def __init__(self, node: Deployment) -> None:
         self.node = node
-        self.doors = {name: f"{HOST}:{free_port(HOST)}" for name in OBSERVERS}
+        self.listeners = {name: f"{HOST}:{free_port(HOST)}" for name in OBSERVERS}
         http, dns = free_port(HOST), free_port(HOST)
         assert node.data is not None
         sockets = {role: f"-{role}=unix:{node.data}/{role}.sock" for role in ("consensus", "gossip", "local")}
-        for name, door in self.doors.items():
-            self._add(name, ["catalog", "-observer", f"-grpc-addr={door}", sockets["consensus"], sockets["gossip"]])
-        catalogs = ",".join(self.doors.values())
+        for name, listener in self.listeners.items():
+            self._add(name, ["catalog", "-observer", f"-grpc-addr={listener}", sockets["consensus"], sockets["gossip"]])
+        catalogs = ",".join(self.listeners.values())
         self._add("edge", ["agent", "-roles=dns,gateway", f"-catalog={catalogs}", sockets["gossip"], sockets["local"],
                            f"-http-port={http}", f"-dns-port={dns}", f"-grpc-port={free_port(HOST)}"])  # fmt: skip
         self.api, self.dns = Api(f"{HOST}:{http}"), Resolver(HOST, dns)
@@ -48,8 +48,8 @@ class Observed:
     def upstream(self) -> str:
         """The observer that the edge lives on."""
         lines = [line for line in list(self.node.running["edge"].lines) if "catalog found: upstream=" in line]
-        door = lines[-1].partition("upstream=")[2].split()[0]
-        return next(name for name, each in self.doors.items() if each == door)
+        listener = lines[-1].partition("upstream=")[2].split()[0]
+        return next(name for name, each in self.listeners.items() if each == listener)
 
     def came_live(self, how: str) -> float:
         """Topics that the edge got whole (``snapshot``), or ``resumed``."""

@@ -147,8 +147,8 @@ def test_processes_start_while_gossip_is_down_and_follow_it_when_it_is_back(site
     client.kill()
     server.kill()
 
-    ports, doors = Ports.free(), server.doors
-    flags = [f"-gossip={doors['gossip']}", f"-local={doors['gossip']}", f"-catalog={doors['catalog']}", *ports.flags()]
+    ports, listeners = Ports.free(), server.listeners
+    flags = [f"-gossip={listeners['gossip']}", f"-local={listeners['gossip']}", f"-catalog={listeners['catalog']}", *ports.flags()]
     without_directory = site.keep(Deployment(tmp_path / "bare", "s1", ports, {"gateway": ["gateway", *flags]}))
     for node, name in ((server, "consensus"), (server, "catalog"), (client, "dns"), (client, "gateway"), (without_directory, "gateway")):
         node.start_one(name)
@@ -174,7 +174,7 @@ def test_a_split_that_cannot_work_exits_and_names_the_flag(site):
     for server, (part, flag) in zip(servers, lacking, strict=True):
         output = refusal(server.running[part])
         assert f"{flag} is missing" in output
-        assert flag == "-advertise" or f"{flag} {server.doors[flag[1:]]}" in output
+        assert flag == "-advertise" or f"{flag} {server.listeners[flag[1:]]}" in output
 
 
 def test_a_server_is_well_only_if_a_read_through_its_announced_port_succeeds(site):
@@ -195,7 +195,7 @@ def test_a_server_is_well_only_if_a_read_through_its_announced_port_succeeds(sit
     wait_for_verdict(misplaced, "services", "warning", "give consensus -advertise")
     wait_for_verdict(misplaced, "network", "critical", f"{misplaced.address}:{misplaced.ports.server} cannot be reached")
     wait_for_verdict(cut, "network", "critical", "check -catalog")
-    cut.running["consensus"].wait_for_line(f"waiting for catalog.*-catalog {cut.doors['catalog']}", SOON_S)
+    cut.running["consensus"].wait_for_line(f"waiting for catalog.*-catalog {cut.listeners['catalog']}", SOON_S)
     wait_for_verdict(other, "network", "warning", "cut: A read through")
     # Only the leader's catalog knows the health of servers. If that is behind the broken port, the verdict of the other node is unknown.
     leader = cut if other.api.get("/v1/status/leader").json().startswith(f"{cut.address}:") else other

@@ -1,4 +1,4 @@
-"""Each limit of the HTTP door can be configured, shows at its edge, and another value is taken over by a reload."""
+"""Each limit of the HTTP listener can be configured, shows at its edge, and another value is taken over by a reload."""
 
 from __future__ import annotations
 

@@ -152,12 +152,12 @@ def test_a_user_event_reaches_every_agent_once(agents: Site) -> None:
         except grpc.RpcError:
             return  # cancelled
 
-    with grpc.insecure_channel(client.grpc) as public, grpc.insecure_channel(f"unix:{server.data}/gossip.sock") as role_door:
+    with grpc.insecure_channel(client.grpc) as public, grpc.insecure_channel(f"unix:{server.data}/gossip.sock") as role_listener:
         call = gossip_pb2_grpc.GossipServiceStub(public).WatchUserEvents(gossip_pb2.WatchUserEventsRequest())
         listener = threading.Thread(target=listen, args=(call,))
         listener.start()
         assert has_begun.wait(60)
-        stub = gossip_pb2_grpc.GossipServiceStub(role_door)
+        stub = gossip_pb2_grpc.GossipServiceStub(role_listener)
         times = [
             stub.SendUserEvent(gossip_pb2.SendUserEventRequest(name="deploy", payload=payload), timeout=30).ltime
             for payload in (b"v1", b"\xff\x00")
@@ -169,7 +169,7 @@ def test_a_user_event_reaches_every_agent_once(agents: Site) -> None:
         with pytest.raises(grpc.RpcError) as refusal:
             stub.SendUserEvent(gossip_pb2.SendUserEventRequest(name="big", payload=bytes(600)), timeout=30)
         assert refusal.value.code() is grpc.StatusCode.INVALID_ARGUMENT
-        with pytest.raises(grpc.RpcError):  # the public door sends nothing
+        with pytest.raises(grpc.RpcError):  # the public listener sends nothing
             gossip_pb2_grpc.GossipServiceStub(public).SendUserEvent(gossip_pb2.SendUserEventRequest(name="x"), timeout=30)
         call.cancel()
         listener.join(30)

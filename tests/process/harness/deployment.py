@@ -212,10 +212,10 @@ def core_and_edge(directory: Path, node: str = "core") -> Deployment:
     """Four roles in one process; dns and gateway in another that keeps nothing and reaches the first by TCP."""
     ports = Ports.free()
     data = directory / "data"
-    door = f"{HOST}:{free_port(HOST)}"
+    listener = f"{HOST}:{free_port(HOST)}"
     core = ["agent", "-server", "-bootstrap", "-roles=gossip,consensus,catalog,local", f"-data-dir={data}", f"-bind={HOST}",
-            f"-node={node}", f"-grpc-addr={door}", STABLE_LEADER, *ports.flags("server", "serf_lan", "serf_wan")]  # fmt: skip
-    edge = ["agent", "-roles=dns,gateway", *(f"-{role}={door}" for role in ("gossip", "catalog", "local")),
+            f"-node={node}", f"-grpc-addr={listener}", STABLE_LEADER, *ports.flags("server", "serf_lan", "serf_wan")]  # fmt: skip
+    edge = ["agent", "-roles=dns,gateway", *(f"-{role}={listener}" for role in ("gossip", "catalog", "local")),
             *ports.flags("http", "dns", "grpc")]  # fmt: skip
     return Deployment(directory, node, ports, {"core": core, "edge": edge}, data)
 

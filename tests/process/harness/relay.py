@@ -39,16 +39,16 @@ class Relay:
         self._let_through = let_through
         self._processes = processes
         self._servers: list[asyncio.Server] = []
-        self._doors: list[_Door] = []
+        self._listeners: list[_Listener] = []
         self._connections: dict[asyncio.Task[None], Ends] = {}
         self._healed = asyncio.Event()
 
     async def start(self, datagram_ports: Collection[int], connection_ports: Collection[int]) -> None:
         loop = asyncio.get_running_loop()
         for port in datagram_ports:
-            make = partial(_Door, (self.inside, port), self._let_through)
-            _, door = await loop.create_datagram_endpoint(make, local_addr=(self.outside, port))
-            self._doors.append(door)
+            make = partial(_Listener, (self.inside, port), self._let_through)
+            _, listener = await loop.create_datagram_endpoint(make, local_addr=(self.outside, port))
+            self._listeners.append(listener)
         for port in connection_ports:
             accept = lambda reader, writer, port=port: self._accept(reader, writer, port)  # noqa: E731
             self._servers.append(await asyncio.start_server(accept, self.outside, port))
@@ -67,8 +67,8 @@ class Relay:
                 task.cancel()
 
     async def stop(self) -> None:
-        for door in self._doors:
-            door.close()
+        for listener in self._listeners:
+            listener.close()
         for server in self._servers:
             server.close()
         for task in tuple(self._connections):
@@ -114,7 +114,7 @@ async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
         writer.write_eof()
 
 
-class _Door(asyncio.DatagramProtocol):
+class _Listener(asyncio.DatagramProtocol):
     """Datagrams for the node; its answers go back through a socket for each sender, from the address that was asked."""
 
     def __init__(self, inside: tuple[str, int], let_through: Callable[[str], bool]) -> None:

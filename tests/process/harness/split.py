@@ -19,10 +19,10 @@ class SplitServer(Deployment):
     ``hosts``. All get the flags ``shared``, which must say how the cluster begins. ``lan`` is the address to join."""
 
     def __init__(self, directory: Path, node: str, hosts: Sequence[str], *shared: str, ports: Ports | None = None) -> None:
-        ports, door_port = ports or Ports.free(), free_port()
+        ports, listener_port = ports or Ports.free(), free_port()
         self.hosts = dict(zip(PARTS, hosts, strict=True))
         self.directories = {part: directory / part for part in PARTS}
-        self.doors = {part: f"{host}:{door_port}" for part, host in self.hosts.items()}
+        self.listeners = {part: f"{host}:{listener_port}" for part, host in self.hosts.items()}
         self.lan = f"{hosts[0]}:{ports.serf_lan}"
         self.server_address = f"{self.hosts['consensus']}:{ports.server}"
         self.shared = [f"-node={node}", STABLE_LEADER, *ports.flags(), *shared]
@@ -33,8 +33,8 @@ class SplitServer(Deployment):
         """The arguments of a process. ``without`` names a flag to leave out, such as ``-catalog``."""
         host = self.hosts[part]
         begin = ["agent", "-server", "-roles=gossip,local,dns,gateway", f"-client={host}"] if part == "gossip" else [part]
-        own = [f"-data-dir={self.directories[part]}", f"-bind={host}", f"-advertise={host}", f"-grpc-addr={self.doors[part]}"]
-        others = [f"-{other}={door}" for other, door in self.doors.items() if other != part]
+        own = [f"-data-dir={self.directories[part]}", f"-bind={host}", f"-advertise={host}", f"-grpc-addr={self.listeners[part]}"]
+        others = [f"-{other}={listener}" for other, listener in self.listeners.items() if other != part]
         return [each for each in (*begin, *own, *others, *self.shared) if each.partition("=")[0] != without]
 
     def launch(self) -> None:

@@ -82,7 +82,7 @@ def test_a_server_proposes_only_what_its_setting_allows_but_applies_everything(f
     assert stats(fleet.leader())["term"] == term
 
 
-async def test_a_client_agent_takes_large_values_through_every_door(fleet: Fleet, tmp_path: Path) -> None:
+async def test_a_client_agent_takes_large_values_through_every_listener(fleet: Fleet, tmp_path: Path) -> None:
     client, term = fleet.nodes["client"], stats(fleet.leader())["term"]
     index = index_of(put(client, "big/a", b"small"))
     with ThreadPoolExecutor() as pool:

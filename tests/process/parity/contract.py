@@ -11,7 +11,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor, MethodDescri
 from google.protobuf.message_factory import GetMessageClass
 
 import rostra.v1
-from rostra.common.listener.who_may_call import Listener, offered
+from rostra.common.listener.who_may_call import ListenerKind, offered
 
 Path = tuple[FieldDescriptor, ...]
 
@@ -25,7 +25,7 @@ def _public_methods() -> Iterator[tuple[str, MethodDescriptor]]:
                         yield name, method
 
 
-PUBLIC: Final = {path.removeprefix("/").removeprefix("rostra.v1.") for path in offered(Listener.GRPC_PORT)}
+PUBLIC: Final = {path.removeprefix("/").removeprefix("rostra.v1.") for path in offered(ListenerKind.GRPC_PORT)}
 METHODS: Final = dict(_public_methods())
 """The public methods of ``rostra.v1``, by ``SERVICE/METHOD``. ``PUBLIC`` also names those of standard protocols."""
 

@@ -32,11 +32,11 @@ def site(tmp_path):
 def apart(site, directory, name, *flags, roles=ROLES, spans_hosts=True):
     """Only gossip has the node's name. In a configuration that spans hosts, each process is also given its own address."""
     ports = Ports.free()
-    doors = {role: f"127.0.0.1:{free_port()}" for role in roles if role not in ("dns", "gateway")}
+    listeners = {role: f"127.0.0.1:{free_port()}" for role in roles if role not in ("dns", "gateway")}
 
     def command(role):
-        own = [f"-data-dir={directory / name / role}", *([f"-grpc-addr={doors[role]}"] if role in doors else [])]
-        others = [f"-{other}={door}" for other, door in doors.items() if spans_hosts or (role != "gossip" and other != role)]
+        own = [f"-data-dir={directory / name / role}", *([f"-grpc-addr={listeners[role]}"] if role in listeners else [])]
+        others = [f"-{other}={listener}" for other, listener in listeners.items() if spans_hosts or (role != "gossip" and other != role)]
         named = [f"-node={name}"] if role == "gossip" else []
         return [role, *named, *own, *others, "-bind=127.0.0.1", STABLE_LEADER, *ports.flags(), *flags]
 

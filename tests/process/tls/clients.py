@@ -15,7 +15,7 @@ from .pki import Pki
 
 
 def is_let_in(address: str, credentials: grpc.ChannelCredentials | None, name: str = "server.dc1.consul") -> bool:
-    """Whether a call to a door gets through."""
+    """Whether a call to a listener gets through."""
 
     async def call() -> bool:
         options = (("grpc.ssl_target_name_override", name),)

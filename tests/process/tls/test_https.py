@@ -30,7 +30,7 @@ pytestmark = pytest.mark.process
 
 
 class Secure:
-    """A dev agent with TLS at every door of clients."""
+    """A dev agent with TLS at every listener of clients."""
 
     def __init__(self, start: Start, pki: Pki, more: str = "") -> None:
         self.pki = pki

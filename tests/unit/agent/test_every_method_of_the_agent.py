@@ -1,4 +1,4 @@
-"""Every method that a node itself answers on the public door, from the contracts: a new method without a request here fails."""
+"""Every method that a node itself answers on the public listener, from the contracts: a new method without a request here fails."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from google.protobuf.message import Message
 from grpc import aio
 
-from rostra.common.listener.who_may_call import SERVICES_OF, Listener, offered
+from rostra.common.listener.who_may_call import SERVICES_OF, ListenerKind, offered
 from rostra.common.model.events import Event, encode_event
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.rpc.caller import TOKEN, acting_for
@@ -40,7 +40,7 @@ METHODS = {
     method.name: method
     for name, (module, _) in SERVICES.items()
     for method in module.DESCRIPTOR.services_by_name[name].methods
-    if f"/rostra.v1.{name}/{method.name}" in offered(Listener.GRPC_PORT)
+    if f"/rostra.v1.{name}/{method.name}" in offered(ListenerKind.GRPC_PORT)
 }
 
 OPEN = {"Query": "the agent's token for DNS decides, as on the DNS port"}

@@ -76,8 +76,8 @@ async def test_threads_can_demand_the_interpreter_within_a_slice() -> None:
 async def test_those_that_face_clients_end_before_the_port_between_servers() -> None:
     story: list[str] = []
     roles = [Story(name, story) for name in ("consensus", "dns", "gateway")]
-    doors = [Story("gRPC port", story), Story("server port", story)]
-    process = Process(roles, doors, client_facing=[*roles[1:], doors[0]])
+    listeners = [Story("gRPC port", story), Story("server port", story)]
+    process = Process(roles, listeners, client_facing=[*roles[1:], listeners[0]])
     await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.end))
     assert [line for line in story if line.startswith("stop")] == [
         "stop gRPC port", "stop gateway", "stop dns", "stop server port", "stop consensus",

@@ -22,7 +22,7 @@ from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.backup.first_restore import FirstBackup
 from rostra.catalog.federation.datacenters import nowhere
 from rostra.catalog.role import CatalogRole, CatalogSettings
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.identity import Identity
@@ -152,13 +152,13 @@ async def world(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pyt
     address = f"unix:{tmp_path}/door"
     channel = connect(address)
     world.start(channel)
-    door = Door("test door", [address], world.handlers, {})
-    await door.start()
+    listener = GrpcListener("test door", [address], world.handlers, {})
+    await listener.start()
     await world.until(lambda: world.role.ready)
     yield world
     await stop(world.task)
     await channel.close()
-    await door.stop()
+    await listener.stop()
 
 
 @pytest.fixture

@@ -31,7 +31,7 @@ OTHER = Token("20000000-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-0
 
 
 class Server(World):
-    """Other servers reach it through ``door``, which passes nothing on while the server hangs. ``open`` counts its calls by method."""
+    """Other servers reach it through ``listener``, which passes nothing on while the server hangs. ``open`` counts its calls by method."""
 
     def __init__(self, datacenter, number, replica, pool, connect) -> None:
         super().__init__(AccessSettings(check_rules=lambda text: read_rules(text).warnings, initial_management="root", replica=replica))
@@ -39,7 +39,7 @@ class Server(World):
         self.address = f"{self.host}:8300"
         self.identity = replace(IDENTITY, name=self.name, datacenter=datacenter)
         self.connect_elsewhere, self.gossip.wan = connect, pool
-        self.door = Handlers()
+        self.listener = Handlers()
         self.open = Counter()
         self.runs = asyncio.Event()
         self.runs.set()
@@ -59,13 +59,13 @@ class Server(World):
 
     async def begin(self, *, leads=True) -> None:
         self.start(InProcessChannel(self.handlers), hold_s=HOLD_S, identity=self.identity)
-        self.door.methods.update({path: self._behind_door(path, handler) for path, handler in self.handlers.methods.items()})
+        self.listener.methods.update({path: self._behind_listener(path, handler) for path, handler in self.handlers.methods.items()})
         await self.until(lambda: self.role.ready)
         self.consensus.lead(1, here=leads)
         if leads:
             await self.until(lambda: self.role.access.caller_now("root") is not None)
 
-    def _behind_door(self, path, handler):
+    def _behind_listener(self, path, handler):
         behaviour, name = behaviour_of(handler), path.rpartition("/")[2]
 
         async def unary(request, context):
@@ -119,7 +119,7 @@ class Datacenters:
     def _connect(self, address, datacenter):
         self.connections[address] += 1
         server = next((each for each in self.east if each.address == address), self.west[0])
-        return InProcessChannel(server.door)
+        return InProcessChannel(server.listener)
 
     def write(self, command, *, but=None) -> None:
         """Commits a command in east. The server ``but`` is cut off, and misses it."""

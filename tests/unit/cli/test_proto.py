@@ -9,7 +9,7 @@ import pytest
 from grpc_tools import protoc
 
 from rostra.cli.main import main
-from rostra.common.listener.who_may_call import Listener, offered
+from rostra.common.listener.who_may_call import ListenerKind, offered
 
 CONTRACTS = Path(__file__).parents[3] / "proto/rostra/v1"
 
@@ -22,7 +22,7 @@ def test_the_files_have_the_services_for_programs_and_all_that_they_import(tmp_p
     assert paths == sorted(map(str, tmp_path.rglob("*.*")))
     assert protoc.main(["protoc", f"-I{tmp_path}", f"-o{tmp_path}/all", *paths]) == 0
     written = {name for path in paths for name in re.findall(r"(?m)^service (\w+)", Path(path).read_text())}
-    public = {path.split("/")[1].removeprefix("rostra.v1.") for path in offered(Listener.GRPC_PORT) if path.startswith("/rostra.")}
+    public = {path.split("/")[1].removeprefix("rostra.v1.") for path in offered(ListenerKind.GRPC_PORT) if path.startswith("/rostra.")}
     assert public - written == {"CatalogStreamService", "AclReplicationService"}
 
 

@@ -83,7 +83,7 @@ def test_an_admitted_node_keeps_its_name_and_its_cluster(problems: Load, tmp_pat
     assert "is damaged" in problems(f"-data-dir={tmp_path}")[0]
 
 
-def test_auto_encrypt_gives_its_certificate_to_the_doors_that_ask(loaded: Load, tmp_path: Path) -> None:
+def test_auto_encrypt_gives_its_certificate_to_the_listeners_that_ask(loaded: Load, tmp_path: Path) -> None:
     client = (f"-data-dir={tmp_path}", '-hcl=ca_file = "a" auto_encrypt { tls = true }')
     tls = loaded(*client).settings.tls
     assert (tls.internal_rpc.renews_itself, tls.https.is_on, tls.grpc.is_on) == (True, False, False)

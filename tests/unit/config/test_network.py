@@ -1,4 +1,4 @@
-"""Addresses: what is advertised, templates, and doors that would collide."""
+"""Addresses: what is advertised, templates, and listeners that would collide."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ PUBLIC_ONLY = Machine("h", (InterfaceAddress("lo", "127.0.0.1"), InterfaceAddres
 IPV6_ONLY = Machine("h", (InterfaceAddress("lo", "::1"), InterfaceAddress("eth0", "fe80::1"), InterfaceAddress("eth0", "fd00::1")))
 
 
-def test_outside_development_the_client_doors_are_for_this_machine_only(loaded: Callable[..., Any]) -> None:
+def test_outside_development_the_client_listeners_are_for_this_machine_only(loaded: Callable[..., Any]) -> None:
     addresses = loaded(CLIENT).settings.addresses
     assert addresses.client == addresses.dns == addresses.http == addresses.grpc == ("127.0.0.1",)
     assert addresses.bind == "0.0.0.0"
 
 
-def test_client_addresses_can_be_several_and_each_door_can_have_its_own(loaded: Callable[..., Any]) -> None:
+def test_client_addresses_can_be_several_and_each_listener_can_have_its_own(loaded: Callable[..., Any]) -> None:
     addresses = loaded(CLIENT, "-client=127.0.0.1 10.1.2.3 127.0.0.1", "-hcl", 'addresses { http = "127.0.0.2" }').settings.addresses
     assert addresses.dns == ("127.0.0.1", "10.1.2.3")
     assert addresses.http == ("127.0.0.2",)
@@ -95,7 +95,7 @@ def test_addresses_and_templates_can_stand_together(loaded: Callable[..., Any]) 
     assert loaded(CLIENT, every).settings.addresses.client == ("127.0.0.1", "10.1.2.3", "198.51.100.7")
 
 
-def test_two_doors_in_one_place_are_refused(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
+def test_two_listeners_in_one_place_are_refused(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
     assert problems("-dev", "-http-port=8600") == ("-http-port: ports.dns and ports.http are both 8600 on 127.0.0.1",)
     assert problems("-dev", "-dns-port=8300", "-bind=0.0.0.0", "-advertise=127.0.0.1") == (
         "-dns-port: ports.dns and ports.server are both 8300 on 127.0.0.1",
@@ -128,7 +128,7 @@ def test_only_client_ports_that_nobody_chose_may_stay_closed(loaded: Callable[..
     assert loaded("-dev", "-http-port=8500", env={"ROSTRA_PORTS_GRPC": "8502"}).settings.ports.unasked == ("dns",)
 
 
-def test_a_role_door_beyond_this_machine_is_warned_of(loaded: Callable[..., Any]) -> None:
+def test_a_role_listener_beyond_this_machine_is_warned_of(loaded: Callable[..., Any]) -> None:
     assert loaded("-dev", "-grpc-addr=127.0.0.1:9000").warnings == ()
     assert "neither encrypted nor authenticated" in loaded("-dev", "-grpc-addr=0.0.0.0:9000").warnings[0]
     assert "neither encrypted nor authenticated" in loaded("-dev", "-grpc-addr=10.1.2.3:9000").warnings[0]

@@ -48,7 +48,7 @@ def test_a_role_alone_is_told_which_upstreams_it_lacks(
 
 
 @pytest.mark.parametrize("role", ["gossip", "catalog", "local"])
-def test_a_role_alone_needs_a_door(role: str, problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
+def test_a_role_alone_needs_a_listener(role: str, problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
     upstreams = [f"-{name}=127.0.0.1:9000" for name in ("gossip", "consensus", "catalog") if name != role and role != "gossip"]
     if role == "catalog":
         loaded(*upstreams, "-grpc-addr=127.0.0.1:9001", "-data-dir=/data", role=role)

@@ -13,7 +13,7 @@ from rostra.config import Loaded, load
 from rostra.config.addresses.machine import Machine
 from rostra.config.key import Key, Kind, Support
 from rostra.config.keys import DEFINITION_FIELDS, FLAGS, GROUPS, SETTINGS, VARIABLES
-from rostra.config.rows.doors import OLD_CONSOLE_NAMES
+from rostra.config.rows.listeners import OLD_CONSOLE_NAMES
 from rostra.config.rows.security import OLD_NAMES
 from rostra.errors import ConfigError
 

@@ -118,7 +118,7 @@ def test_a_client_may_have_only_an_authority(text: str, loaded: Load, write: Loa
     assert section(loaded(*CLIENT, "-config-file", write("effective.json", only_tls)).settings, "internal_rpc") == agents
 
 
-def test_a_role_door_needs_a_certificate_for_tls(problems: Load) -> None:
+def test_a_role_listener_needs_a_certificate_for_tls(problems: Load) -> None:
     found = problems(*CLIENT, "-grpc-addr=10.1.2.3:7000", '-hcl=ca_file = "a" verify_outgoing = true')
     assert "add cert_file and key_file" in found[0]
 
@@ -177,14 +177,14 @@ def test_names_cannot_be_checked_without_a_datacenter_to_have_in_them(problems: 
         (["-dev", "-grpc-addr=10.1.2.3:7000"], "the port for other roles at 10.1.2.3:7000"),
     ],
 )
-def test_a_plaintext_door_that_others_reach_is_warned_of_by_name(flags: list[str], named: str, loaded: Load) -> None:
+def test_a_plaintext_listener_that_others_reach_is_warned_of_by_name(flags: list[str], named: str, loaded: Load) -> None:
     warnings = loaded(*flags).warnings
     assert sum(named in warning and "neither encrypted nor authenticated" in warning for warning in warnings) == 1
     secured = loaded(*flags, f"-hcl={ALL}").warnings
     assert any(named in warning for warning in secured) is ("HTTP port" in named), "HTTP stays plaintext beside HTTPS"
 
 
-def test_doors_of_this_machine_alone_are_no_matter(loaded: Load) -> None:
+def test_listeners_of_this_machine_alone_are_no_matter(loaded: Load) -> None:
     assert loaded("-dev", "-grpc-addr=127.0.0.1:7000").warnings == ()
 
 
@@ -208,7 +208,7 @@ def test_https_and_http_cannot_share_a_port(problems: Load) -> None:
         ('-hcl=acl { enabled = true default_policy = "deny" report_only = true }', True),
     ],
 )
-def test_a_door_that_needs_a_token_is_not_called_open(flag: str, is_open: bool, loaded: Load, tmp_path: Path) -> None:
+def test_a_listener_that_needs_a_token_is_not_called_open(flag: str, is_open: bool, loaded: Load, tmp_path: Path) -> None:
     warnings = loaded("-server", f"-data-dir={tmp_path}", "-client=0.0.0.0", flag).warnings
     (warning,) = (each for each in warnings if "the HTTP port at" in each)
     assert ("can read and write the catalog" in warning, "gets the tokens" in warning) == (is_open, not is_open)

@@ -12,7 +12,7 @@ import pytest
 from grpc import aio
 
 from rostra.common.dns_config import SoaSettings
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.rpc.handlers import Handlers
@@ -37,11 +37,11 @@ async def handlers(start: Callable[..., Awaitable[Running]]) -> Handlers:
 @pytest.fixture
 async def client(handlers: Handlers, tmp_path: object) -> AsyncIterator[DnsClient]:
     address = f"unix:{tmp_path}/dns.sock"
-    door = Door("test door", [address], handlers, {})
-    await door.start()
+    listener = GrpcListener("test door", [address], handlers, {})
+    await listener.start()
     async with aio.insecure_channel(address) as channel:
         yield DnsClient(channel)
-    await door.stop()
+    await listener.stop()
 
 
 async def test_answers_are_the_same_over_grpc_and_cut_only_when_asked_to(client: DnsClient) -> None:
@@ -67,8 +67,8 @@ async def test_it_is_told_for_how_long_an_answer_may_be_kept(client: DnsClient) 
 async def test_only_roles_of_the_process_are_believed_for_whom_they_ask(client: DnsClient, handlers: Handlers) -> None:
     """Or a caller from anywhere could have the recursors."""
 
-    async def is_offered_recursion(door: DnsClient, who: str) -> bool:
-        answer = await door.query_for(dns.message.make_query("web.service.consul", "A").to_wire(), who)
+    async def is_offered_recursion(listener: DnsClient, who: str) -> bool:
+        answer = await listener.query_for(dns.message.make_query("web.service.consul", "A").to_wire(), who)
         return bool(dns.message.from_wire(answer.message).flags & dns.flags.RA)
 
     channel = InProcessChannel(handlers)

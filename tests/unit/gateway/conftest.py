@@ -137,9 +137,9 @@ class World:
         return int(self.role.stats()["gateway"]["blocked_queries"])
 
     def answered_from(self, way: str) -> int:
-        """Requests answered from the memo or from a view since this was made: what the door has counted, and has shown already."""
+        """Requests answered from the memo or from a view since this was made: what the listener has counted, and has shown already."""
         shown = requests_shown(way) - self._shown[way]
-        return int(shown) + self.role.door.answered[way]
+        return int(shown) + self.role.listener.answered[way]
 
     async def start(self, settings: GatewaySettings | None = None) -> None:
         settings = settings or GatewaySettings()

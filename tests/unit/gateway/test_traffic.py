@@ -34,8 +34,8 @@ def test_old_steps_are_dropped_and_a_busy_gateway_times_few_requests():
 
 
 async def test_errors_are_counted_and_blocking_queries_are_not_timed(world, monkeypatch):
-    door = world.role.door
-    monkeypatch.setattr(door, "_count", lambda: None)
+    listener = world.role.listener
+    monkeypatch.setattr(listener, "_count", lambda: None)
     index = (await world.get("/v1/catalog/nodes")).index
     connection = await world.connect()
     connection.send("GET", f"/v1/catalog/nodes?index={index}")
@@ -45,10 +45,10 @@ async def test_errors_are_counted_and_blocking_queries_are_not_timed(world, monk
     assert (await world.get("/v1/kv/missing")).status == 404
     monkeypatch.setattr(world.keys, "list", None)
     assert (await world.get("/v1/kv/?keys&limit=1")).status == 500
-    assert (len(door.tally.latencies_s), door.tally.errors) == (3, 1)
+    assert (len(listener.tally.latencies_s), listener.tally.errors) == (3, 1)
 
-    type(door)._count(door)
-    door.traffic._began -= STEP_S
+    type(listener)._count(listener)
+    listener.traffic._began -= STEP_S
     steps = (await world.get("/v1/console/traffic")).json["steps"]
     assert [(step["requests"], step["errors"], step["p95_ms"] > 0) for step in steps if step["requests"]] == [(4, 1, True)]
     assert (await world.get("/v1/console/traffic?dc=dc2")).status == 400

@@ -12,7 +12,7 @@ import pytest
 from grpc import aio
 from msgspec import structs
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberChange, MemberStatus
 from rostra.common.role_clients.gossip import GossipClient, Members, Settled
@@ -31,7 +31,7 @@ QUICK = structs.replace(
 
 
 class Node:
-    """A gossip role behind a door of its own."""
+    """A gossip role behind a listener of its own."""
 
     def __init__(self, directory: Path, name: str, *, server: bool = True, kept_keys: KeptKeys | None = None, **config: Any) -> None:
         identity = Identity(name, f"id-of-{name}", "dc1", "127.0.0.1", "127.0.0.1", server=server)
@@ -43,14 +43,14 @@ class Node:
         handlers = Handlers()
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, self.role.servicer)
         self._address = f"unix:{directory}/{name}.sock"
-        self._door = Door("test door", [self._address], handlers, {})
+        self._listener = GrpcListener("test door", [self._address], handlers, {})
         self._task: asyncio.Task[None] | None = None
         self.channel: aio.Channel
         self.client: GossipClient
 
     async def start(self) -> None:
         await self.role.start()
-        await self._door.start()
+        await self._listener.start()
         self._task = asyncio.create_task(self.role.run())
         for pool in self.role.pools.values():
             await pool.ready.wait()
@@ -68,7 +68,7 @@ class Node:
     async def stop(self) -> None:
         await self.crash()
         await self.channel.close()
-        await self._door.stop()
+        await self._listener.stop()
         await self.role.stop()
 
 

@@ -410,7 +410,7 @@ async def test_a_broken_invariant_ends_the_pool_with_its_error(pools: Pools, mon
     assert "broken" in repr(failure.value.exceptions)
 
 
-async def test_garbage_on_both_doors_is_counted_and_answered_with_nothing(pools: Pools) -> None:
+async def test_garbage_on_both_listeners_is_counted_and_answered_with_nothing(pools: Pools) -> None:
     a = await pools.start("a")
     reader, writer = await asyncio.open_connection(a.address.host, a.address.port)
     writer.write(b"GET / HTTP/1.1\r\n\r\n")

@@ -1,4 +1,4 @@
-"""The agent's gRPC door: what the catalog would never take is refused at once, by name, and holds up nothing else."""
+"""The agent's gRPC listener: what the catalog would never take is refused at once, by name, and holds up nothing else."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LONGEST = 2**64 - 1
 """Milliseconds: read as seconds and written again they are more than a message can hold."""
 
 
-def door(driver: Any) -> AgentServicer:
+def listener(driver: Any) -> AgentServicer:
     agent: Any = SimpleNamespace(identity=Identity("n1", "", "dc1"))
     return AgentServicer(driver, agent)
 
@@ -51,7 +51,7 @@ def check(**definition: Any) -> agent_pb2.RegisterCheckRequest:
 )
 async def test_what_no_catalog_takes_is_refused_by_name(tmp_path: Path, request_: Any, field: str) -> None:
     async with living(tmp_path) as life:
-        servicer = door(life.driver)
+        servicer = listener(life.driver)
         method = servicer.RegisterService if isinstance(request_, agent_pb2.RegisterServiceRequest) else servicer.RegisterCheck
         with pytest.raises(BadRequest) as refusal:
             await method(request_, None)
@@ -61,7 +61,7 @@ async def test_what_no_catalog_takes_is_refused_by_name(tmp_path: Path, request_
 
 async def test_one_that_is_refused_takes_none_of_those_with_it_that_came_at_the_same_moment(tmp_path: Path) -> None:
     async with living(tmp_path) as life:
-        servicer = door(life.driver)
+        servicer = listener(life.driver)
         outcomes = await asyncio.gather(
             servicer.RegisterService(service(id="first"), None),
             servicer.RegisterCheck(check(interval_ms=LONGEST), None),
@@ -76,7 +76,7 @@ async def test_one_that_is_refused_takes_none_of_those_with_it_that_came_at_the_
 @pytest.mark.parametrize(("weights", "kept"), [({}, (1, 1)), ({"passing": 70_000}, (1, 1)), ({"passing": 65_535}, (65_535, 0))])
 async def test_a_service_has_the_weights_that_the_catalog_stores(tmp_path: Path, weights: dict[str, int], kept: tuple[int, int]) -> None:
     async with living(tmp_path) as life:
-        servicer = door(life.driver)
+        servicer = listener(life.driver)
         await servicer.RegisterService(service(weights=weights), None)
         (listed,) = (await servicer.ListLocalServices(agent_pb2.ListLocalServicesRequest(), None)).services
         assert (listed.weights.passing, listed.weights.warning) == kept

@@ -289,7 +289,7 @@ def test_pauses_grow_to_a_limit_and_begin_again_with_a_change(monkeypatch: pytes
     assert (found.deadline, "a" in found) == (None, False)
 
 
-def door(driver: Any, tokens: Tokens | None) -> AgentServicer:
+def listener(driver: Any, tokens: Tokens | None) -> AgentServicer:
     agent: Any = SimpleNamespace(identity=Identity("n1", "", "dc1"), set_token=tokens and tokens.set)
     return AgentServicer(driver, agent, tokens)
 
@@ -306,7 +306,7 @@ def service(token: str = "") -> agent_pb2.RegisterServiceRequest:
 async def test_the_token_of_the_request_is_stored_else_that_of_the_body(tmp_path: Path, of_request: str, in_body: str, stored: str) -> None:
     async with living(tmp_path) as life:
         with acting_for(of_request):
-            await door(life.driver, Tokens()).RegisterService(service(in_body), None)
+            await listener(life.driver, Tokens()).RegisterService(service(in_body), None)
         assert life.driver.state.token(Service("web", "web")) == stored
     async with living(tmp_path) as life:
         assert life.driver.state.token(Service("web", "web")) == stored
@@ -325,8 +325,8 @@ def test_maintenance_has_the_token_of_its_service_else_that_of_the_request() -> 
 async def test_a_token_that_cannot_be_sent_is_refused_and_passed_over_without_access_control(tmp_path: Path) -> None:
     async with living(tmp_path) as life:
         with pytest.raises(BadRequest, match="Token: expected a secret"):
-            await door(life.driver, Tokens()).RegisterService(service("s3cr\u00e9t"), None)
-        await door(life.driver, None).RegisterService(service("s3cr\u00e9t"), None)
+            await listener(life.driver, Tokens()).RegisterService(service("s3cr\u00e9t"), None)
+        await listener(life.driver, None).RegisterService(service("s3cr\u00e9t"), None)
         assert life.driver.state.token(Service("web", "web")) == ""
 
 
@@ -334,7 +334,7 @@ async def test_a_token_of_the_agent_is_set_over_grpc_only_with_access_control(tm
     tokens = Tokens()
     async with living(tmp_path) as life:
         request = agent_pb2.SetTokenRequest(type="agent", secret="new")
-        await door(life.driver, tokens).SetToken(request, None)
+        await listener(life.driver, tokens).SetToken(request, None)
         assert tokens.for_agent == "new"
         with pytest.raises(PermissionDenied, match="ACL support disabled"):
-            await door(life.driver, None).SetToken(request, None)
+            await listener(life.driver, None).SetToken(request, None)

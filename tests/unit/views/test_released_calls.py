@@ -8,7 +8,7 @@ import weakref
 
 import pytest
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.channels import TokenChannel, connect
 from rostra.common.rpc.handlers import Handlers
@@ -50,8 +50,8 @@ class RecordingChannel(TokenChannel):
 async def test_a_hub_remembers_why_a_server_refused_but_releases_the_call(tmp_path):
     catalog, handlers, address = StartingCatalog(), Handlers(), f"unix:{tmp_path}/s"
     handlers.add(catalog_stream_pb2_grpc.add_CatalogStreamServiceServicer_to_server, catalog)
-    door = Door("door", [address], handlers, {})
-    await door.start()
+    listener = GrpcListener("door", [address], handlers, {})
+    await listener.start()
     async with RecordingChannel(connect(address)) as channel:
         hub = Hub(FixedUpstreams([Upstream(address, channel)]), Identity("client", "id", "dc1"))
         running = asyncio.create_task(hub.run())
@@ -67,4 +67,4 @@ async def test_a_hub_remembers_why_a_server_refused_but_releases_the_call(tmp_pa
         finally:
             running.cancel()
             await asyncio.wait([running])
-            await door.stop()
+            await listener.stop()

@@ -1,8 +1,8 @@
-"""GossipService on the public door, with access control. The gossip role answers, in this process or another one; this module leaves out
-what the token of the request may not read. A stream of changes needs the right on all names: with a part of them, the client's list would
-be wrong after a change of its rights.
+"""GossipService on the public listener, with access control. The gossip role answers, in this process or another one; this module leaves
+out what the token of the request may not read. A stream of changes needs the right on all names: with a part of them, the client's list
+would be wrong after a change of its rights.
 
-The role door offers the service without this, because the roles of the node themselves use it there.
+The role listener offers the service without this, because the roles of the node themselves use it there.
 """
 
 from __future__ import annotations

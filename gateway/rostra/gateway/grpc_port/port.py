@@ -11,12 +11,12 @@ import grpc
 from grpc import aio
 from msgspec import Struct
 
-from rostra.common.listener.doors import Door, PortLimits
 from rostra.common.listener.forward import forward, readiness
 from rostra.common.listener.gate import guarded
+from rostra.common.listener.grpc_listener import GrpcListener, PortLimits
 from rostra.common.listener.rated_methods import with_rates
 from rostra.common.listener.rates import Rates
-from rostra.common.listener.who_may_call import SERVICES_OF, XDS_SERVICE, Listener
+from rostra.common.listener.who_may_call import SERVICES_OF, XDS_SERVICE, ListenerKind
 from rostra.common.model.addresses import host_port
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import RaftSource
@@ -79,7 +79,7 @@ class GrpcBackends(Struct, frozen=True, kw_only=True):
     """Whether clients should use this process. If not, every service reports ``NOT_SERVING``."""
 
 
-def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc.ServerCredentials | None, ports: Ports) -> Door:
+def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc.ServerCredentials | None, ports: Ports) -> GrpcListener:
     """Returns the listener. A call passes through the wrappers below from last to first."""
     identity, hub, channels = backends.identity, backends.hub, backends.channels
     handlers, ready = _forwarded(backends, settings)
@@ -93,7 +93,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
     PublicConsensus(backends.raft, hub.use, identity, backends.rates).add_to(handlers)
     handlers = with_view_reads(handlers, hub, identity.datacenter, backends.datacenters, has_catalog=channels.is_here("catalog"))
-    handlers = with_rates(guarded(handlers, Listener.GRPC_PORT), backends.rates, for_clients=True)
+    handlers = with_rates(guarded(handlers, ListenerKind.GRPC_PORT), backends.rates, for_clients=True)
     if backends.tokens is not None:
         handlers = with_default_token(handlers, backends.tokens)
     handlers = with_near_agent(with_http_rules(handlers, settings), identity.name)
@@ -102,7 +102,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     ready |= {"rostra.v1.NodeService": lambda: True, XDS_SERVICE: ready["rostra.v1.CatalogService"]}
     has_strangers = hub.callers.is_on and not settings.verifies_clients
     senders = CachedSenders(hub.callers, lambda: backends.tokens.for_requests if backends.tokens else "")
-    return Door(
+    return GrpcListener(
         "gRPC port",
         [f"unix:{host.removeprefix(UNIX)}" if host.startswith(UNIX) else host_port(host, settings.port) for host in settings.addresses],
         handlers,

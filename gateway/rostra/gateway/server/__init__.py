@@ -11,7 +11,7 @@
 ``view_reads``   repeated and blocking reads, which the views answer without a task
 ``last_responses`` the members, services and leader, while they do not change
 ``reply``        sends an answer, whole or as a stream
-``door``         state that all connections share
+``listener``         state that all connections share
 ``clients``      the limits on the connections of one address
 ``long_queries`` the limit on the memory of blocking queries with long heads
 ``request_log``  logs each answered request

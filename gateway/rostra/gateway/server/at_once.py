@@ -43,7 +43,7 @@ class Decision(Struct, frozen=True):
 
 
 class AtOnce:
-    """The short way of one door. Whatever it does not answer takes the usual steps."""
+    """The short way of one listener. Whatever it does not answer takes the usual steps."""
 
     def __init__(self, plain: PlainReads, router: Router, guard: Guard, rules: Rules, rates: Rates, log: RequestLog, date: Date) -> None:
         self._plain = plain

@@ -103,7 +103,7 @@ class Cycle(Reply):
                 span = SPANS.start("gateway", f"{method} {route.path}" if route else method, self.trace)
                 self.trace, self.step = span.trace, Step(span.trace, span)
             is_question = route is not None and route.is_question
-            ready = self.ready or self.door.rules.refusal(
+            ready = self.ready or self.listener.rules.refusal(
                 head.method, head.path, protocol.peer, headers, is_tls=protocol.is_tls, is_question=is_question
             )
             if ready is not None:
@@ -117,13 +117,13 @@ class Cycle(Reply):
 
     def _answer_unchanged(self, route: Route, version: object) -> None:
         """Sends the last response, if neither its source nor the token's rights have changed."""
-        door = self.door
-        request = door.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
+        listener = self.listener
+        request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
         is_plain = self.connection is KEEPS and not (self.trace and is_recording())  # a recorded trace shows the service
         if request is None or not is_plain or (key := response_key(self.head, request.secret)) is None:
             self.answer_in_task()
-        elif response := door.last_responses.find(key, (version, request.rights)):
-            door.at_end_of_turn(partial(self.write, response))
+        elif response := listener.last_responses.find(key, (version, request.rights)):
+            listener.at_end_of_turn(partial(self.write, response))
         else:
             self.send_later(partial(self._answer_and_keep, key, (version, request.rights)))
 
@@ -132,17 +132,17 @@ class Cycle(Reply):
         if isinstance(answer, Answer) and answer.status == 200:
             if accepts_gzip(self.head.headers.get("accept-encoding", "")):
                 answer = await compressed(answer)
-            self.door.last_responses.keep(key, version, answer)
+            self.listener.last_responses.keep(key, version, answer)
         return answer
 
     def _begin_without_task(self, route: Route) -> bool:
-        door = self.door
-        if (known := door.router.form(self.head)) is not None and self._read_in_form(known):
+        listener = self.listener
+        if (known := listener.router.form(self.head)) is not None and self._read_in_form(known):
             return True
-        request = door.guard.admit_now(route, self.head.request(bytes(self._body), self._protocol.peer))
+        request = listener.guard.admit_now(route, self.head.request(bytes(self._body), self._protocol.peer))
         if request is None:
             return False
-        read = door.router.prepare(self.head, request)
+        read = listener.router.prepare(self.head, request)
         if read is None:
             return False
         if isinstance(read, KeyForm):
@@ -154,19 +154,21 @@ class Cycle(Reply):
     def _read_in_form(self, form: Form) -> bool:
         """Skips the steps by which an earlier request has found the form. The guard has nothing to refuse: the rights of a read only hide
         records, or are decided by the catalog."""
-        guard, head = self.door.guard, self.head
+        guard, head = self.listener.guard, self.head
         assert head.parameters is not None
         secret = guard.secret_in(head.parameters, head.headers)
         if (rights := guard.rights_now(secret)) is None:
             return False
-        if not isinstance(form, KeyForm) and (read := self.door.router.known_read(head, rights)) is not None and read.results.index:
+        if not isinstance(form, KeyForm) and (read := self.listener.router.known_read(head, rights)) is not None and read.results.index:
             self._read_views(read, rights)
             return True
-        is_repeated = isinstance(form, KeyForm) and self.door.plain_reads.is_repeated(head, form) and not (self.trace and is_recording())
-        if is_repeated and (read := self.door.router.key_read(head, secret, rights)) is not None:
+        is_repeated = (
+            isinstance(form, KeyForm) and self.listener.plain_reads.is_repeated(head, form) and not (self.trace and is_recording())
+        )
+        if is_repeated and (read := self.listener.router.key_read(head, secret, rights)) is not None:
             self.way = "view"
             ask = partial(self._read_key_plainly, form, secret, rights)
-            self.door.batches[form.consistency].join(KeyViewRead(self, read, rights, ask, _may_block=False))
+            self.listener.batches[form.consistency].join(KeyViewRead(self, read, rights, ask, _may_block=False))
             return True
         return self._read_plainly(form, secret, rights)
 
@@ -181,7 +183,7 @@ class Cycle(Reply):
 
     def _read_plainly(self, form: Form, secret: str, rights: Rights) -> bool:
         self.way = "catalog"
-        if self.door.plain_reads.begin(self, form, secret, rights):
+        if self.listener.plain_reads.begin(self, form, secret, rights):
             return True
         self.way = "route"
         return False
@@ -196,20 +198,20 @@ class Cycle(Reply):
         self.send_later(partial(self._answer, may_block=may_block))
 
     async def _answer(self, *, may_block: bool) -> Answer | StreamedAnswer:
-        door, head = self.door, self.head
+        listener, head = self.listener, self.head
         STEP.set(self._own_step() if self.trace else NO_STEP)
-        if (answer := await door.router.answer_without_route(head)) is not None:
+        if (answer := await listener.router.answer_without_route(head)) is not None:
             return answer
         assert head.route is not None
         request = head.request(b"" if self.streams_body else bytes(self._body), self._protocol.peer)
         if self.streams_body:
             request = replace(request, stream=self._parts())
-        return await door.guard.act_for(head.route, request, partial(door.router.answer, head, may_block=may_block))
+        return await listener.guard.act_for(head.route, request, partial(listener.router.answer, head, may_block=may_block))
 
     # The end
 
     def _on_error(self, answer: Answer) -> None:
-        log_refused_write(self.door.refusal_log, self.head, self._body, self._protocol.peer, answer)
+        log_refused_write(self.listener.refusal_log, self.head, self._body, self._protocol.peer, answer)
 
     @property
     def has_no_end(self) -> bool:

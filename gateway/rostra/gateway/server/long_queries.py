@@ -11,7 +11,7 @@ from rostra.gateway.server.router import Head
 
 USUAL_BYTES: Final = 8 * 1024
 MAX_BYTES: Final = 64 * 1024 * 1024
-"""Memory that all queries of a door together may take beyond ``USUAL_BYTES`` each."""
+"""Memory that all queries of a listener together may take beyond ``USUAL_BYTES`` each."""
 URL_COPIES: Final = 6
 """The parts of a URL are kept as they came, decoded, and as the names of topics and answers."""
 FIELD_BYTES: Final = 200

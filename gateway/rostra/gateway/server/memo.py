@@ -52,7 +52,7 @@ class _Headers(Struct):
 
 
 class Memo:
-    """The memo of one door. ``make_head`` gets method, target and headers. Without ``at_once``, it only saves the parser."""
+    """The memo of one listener. ``make_head`` gets method, target and headers. Without ``at_once``, it only saves the parser."""
 
     def __init__(self, make_head: Callable[[str, bytes, Mapping[str, str]], Head], at_once: AtOnce | None = None) -> None:
         self._make_head = make_head

@@ -78,7 +78,7 @@ _Line: TypeAlias = tuple[Consistency, bool]
 
 
 class PlainReads:
-    """The small reads of one door. ``near`` is the catalog, if it is in this process."""
+    """The small reads of one listener. ``near`` is the catalog, if it is in this process."""
 
     def __init__(
         self,

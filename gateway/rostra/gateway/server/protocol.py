@@ -25,7 +25,7 @@ from rostra.gateway.http.heads import CONTINUE, Refused, awaits_continue, bad_re
 from rostra.gateway.server import long_queries
 from rostra.gateway.server.clients import TOO_MANY, WAITING, Use
 from rostra.gateway.server.cycle import Cycle
-from rostra.gateway.server.door import Door
+from rostra.gateway.server.listener import HttpListener
 from rostra.gateway.server.memo import MISSES, TRY_EVERY
 from rostra.gateway.server.refused_writes import log_refused_write
 from rostra.gateway.server.request_log import started
@@ -56,15 +56,15 @@ NO_QUEUE: Final[deque[Cycle]] = deque(maxlen=0)
 
 
 class HttpProtocol(asyncio.Protocol):
-    """One connection. ``door`` is shared by all connections.
+    """One connection. ``listener`` is shared by all connections.
 
     A parked blocking query consists of this object and little else. So parts that most connections never need are created on demand.
     """
 
     transport: asyncio.Transport
 
-    def __init__(self, door: Door) -> None:
-        self.door = door
+    def __init__(self, listener: HttpListener) -> None:
+        self.listener = listener
         self.peer = ""
         self.use = Use.NEW
         self.is_tls = False
@@ -118,18 +118,18 @@ class HttpProtocol(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)
-        self.transport.set_write_buffer_limits(high=self.door.limits.write_buffer_bytes)
+        self.transport.set_write_buffer_limits(high=self.listener.limits.write_buffer_bytes)
         self.is_tls = transport.get_extra_info("sslcontext") is not None
         if isinstance(address := transport.get_extra_info("peername"), tuple):  # a unix socket has a path
             self.peer, self._client = address[0], address[:2]
-        if not self.door.enter(self):
+        if not self.listener.enter(self):
             self._refuse("connections", 429, TOO_MANY)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.door.leave(self)
+        self.listener.leave(self)
         self._count_excess(-self._excess_bytes)
         if self._held:
-            self.door.bursts.forget(self._take_held)
+            self.listener.bursts.forget(self._take_held)
         if self._current is not None:
             self._current.cancel()
         self._queue = NO_QUEUE
@@ -150,14 +150,14 @@ class HttpProtocol(asyncio.Protocol):
         return True
 
     def give_up(self) -> None:
-        """Ends the connection now, because the door closes. The current request gets an error, unless its answer has begun."""
+        """Ends the connection now, because the listener closes. The current request gets an error, unless its answer has begun."""
         current = self._current
         if current is not None and not self.transport.is_closing():
             metrics.REFUSED.labels("stopping").inc()
             if not current.has_begun:
                 current.cancel()
                 may_have_written = current.is_started and current.head.method != "GET"
-                self._current = Cycle(self, self.door, current.head, CLOSES, ready=STOPS_IN_WRITE if may_have_written else STOPS)
+                self._current = Cycle(self, self.listener, current.head, CLOSES, ready=STOPS_IN_WRITE if may_have_written else STOPS)
                 self._current.start()
         self.close()
 
@@ -168,9 +168,9 @@ class HttpProtocol(asyncio.Protocol):
         if current is None or current.is_stream:
             return (current is None and self._in_message) or self.finish()
         current.connection = CLOSES
-        if (head := self.door.router.without_blocking(current.head)) is not None and not current.has_begun:
+        if (head := self.listener.router.without_blocking(current.head)) is not None and not current.has_begun:
             current.cancel()
-            self._current = Cycle(self, self.door, head, CLOSES)
+            self._current = Cycle(self, self.listener, head, CLOSES)
             self._current.start()
         return True
 
@@ -188,7 +188,7 @@ class HttpProtocol(asyncio.Protocol):
             self._take_held()
         if b"index=" in data and data.startswith(b"GET ") and len(data) <= MAX_HELD_BYTES and not self._in_message:
             self._held = data
-            self.door.bursts.run(self._take_held)
+            self.listener.bursts.run(self._take_held)
         else:
             self._take(data)
 
@@ -203,7 +203,7 @@ class HttpProtocol(asyncio.Protocol):
         if self._is_deaf:
             return
         self._is_active = True
-        tally = self.door.tally
+        tally = self.listener.tally
         if self._current is None and not self._in_message:
             tally.until_timed -= 1
             if tally.until_timed <= 0:
@@ -211,20 +211,20 @@ class HttpProtocol(asyncio.Protocol):
         try:
             uses_memo = not self._in_message and (self._misses < MISSES or not self._misses % TRY_EVERY)
             is_free = self._current is None and self._writable is None and self._queue is NO_QUEUE and self.use is Use.ORDINARY
-            if not uses_memo or (known := self.door.memo.find(data, may_answer=is_free and not self.door.is_closing)) is None:
+            if not uses_memo or (known := self.listener.memo.find(data, may_answer=is_free and not self.listener.is_closing)) is None:
                 self._parse(data, remembers=uses_memo)
             elif isinstance(known, bytes):
                 self._misses = 0
-                self.door.answered["memo"] += 1
+                self.listener.answered["memo"] += 1
                 if self._timed_since:
                     tally.latencies_s.append(perf_counter() - self._timed_since)
                     self._timed_since = 0.0
                 self._due = known
-                self.door.at_end_of_turn(self._write_due)
+                self.listener.at_end_of_turn(self._write_due)
             else:
                 head, body = known
                 self._misses = 0
-                cycle = self._open(head, CLOSES if self.door.is_closing else KEEPS)
+                cycle = self._open(head, CLOSES if self.listener.is_closing else KEEPS)
                 cycle.is_from_memo = True
                 cycle.take(body, is_last=True)
                 self._begin(cycle)
@@ -246,7 +246,7 @@ class HttpProtocol(asyncio.Protocol):
             return
         self._message_bytes = 0
         if remembers and len(parsed) == 1 and parsed[0] is not None:
-            self.door.memo.remember(data, parsed[0].headers)
+            self.listener.memo.remember(data, parsed[0].headers)
 
     def _feed(self, data: bytes) -> None:
         while data:
@@ -304,7 +304,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def _check_size(self) -> None:
         """Raises ``Refused`` if the unfinished request is too long. Of a streamed body, only what follows its last data counts."""
-        header_bytes = self.door.limits.header_bytes
+        header_bytes = self.listener.limits.header_bytes
         if self._receiving is None or self._body_limit is None:
             if self._message_bytes > header_bytes:
                 raise Refused("header_bytes", 431, f"Request head too large, max size: {header_bytes} bytes")
@@ -324,7 +324,7 @@ class HttpProtocol(asyncio.Protocol):
             self.close()
             return
         self._lingers = why in STILL_SENDING
-        self._begin(Cycle(self, self.door, head, CLOSES, ready=text_answer(status, text)))
+        self._begin(Cycle(self, self.listener, head, CLOSES, ready=text_answer(status, text)))
 
     def _drop_unfinished(self) -> bool:
         """Drops the request that is still being received. Returns False if its answer has begun."""
@@ -366,16 +366,16 @@ class HttpProtocol(asyncio.Protocol):
         headers = dict(reversed(lines))  # the first of a name counts
         if STATE_KEY in headers:  # a list that may take several lines
             headers[STATE_KEY] = ",".join(value for name, value in lines if name == STATE_KEY)
-        if (forwarded := self.door.client_address_header) in headers:
+        if (forwarded := self.listener.client_address_header) in headers:
             headers[forwarded] = dict(lines)[forwarded]
         check_head(version, lines, headers)
         waits, is_old = "expect" in headers and awaits_continue(version, lines, headers), version == "1.0"
-        connection = CLOSES if self.door.is_closing or not parser.should_keep_alive() else KEEPS_OLD if is_old else KEEPS
+        connection = CLOSES if self.listener.is_closing or not parser.should_keep_alive() else KEEPS_OLD if is_old else KEEPS
         if url == b"*" and method == "OPTIONS":  # asks about the server as a whole (RFC 9110 section 9.3.7)
-            self._body_limit = BodyLimit(self.door.limits.body_bytes)
-            cycle = Cycle(self, self.door, Head(method, url, headers), connection, ready=Answer(200, ()))
+            self._body_limit = BodyLimit(self.listener.limits.body_bytes)
+            cycle = Cycle(self, self.listener, Head(method, url, headers), connection, ready=Answer(200, ()))
         else:
-            cycle = self._open(self.door.router.head(method, url, headers), connection, is_old=is_old, waits=waits)
+            cycle = self._open(self.listener.router.head(method, url, headers), connection, is_old=is_old, waits=waits)
         if self._body_limit is None:
             self._message_bytes = 0
         self._parsed.append(cycle.head if connection is KEEPS else None)
@@ -404,7 +404,7 @@ class HttpProtocol(asyncio.Protocol):
     def _too_large(self, head: Head, limit: BodyLimit, size: int) -> Refused:
         """Logs the refusal here, because the cycle that sends it does not have the route."""
         refusal = limit.refusal(size).of(head.headers)
-        log_refused_write(self.door.refusal_log, head, b"", self.peer, text_answer(refusal.status, refusal.text))
+        log_refused_write(self.listener.refusal_log, head, b"", self.peer, text_answer(refusal.status, refusal.text))
         return refusal
 
     # Requests in order
@@ -412,26 +412,28 @@ class HttpProtocol(asyncio.Protocol):
     def _open(self, head: Head, connection: bytes, *, is_old: bool = False, waits: bool = False) -> Cycle:
         """The cycle of a head, after the checks that need no body. Raises ``Refused`` if the body will be too long, or the client has
         too many connections. ``waits``: the client sends the body only after ``100 Continue``."""
-        door, route = self.door, head.route
+        listener, route = self.listener, head.route
         may_wait = head.parameters and not head.parameters.isdisjoint(WAITING)
         if (may_wait or self.use is not Use.ORDINARY) and self.use is not Use.WATCH:
-            use = door.clients.use_after(head, self.peer, self.use, door.limits)
+            use = listener.clients.use_after(head, self.peer, self.use, listener.limits)
             if isinstance(use, str):
                 raise Refused("connections", 429, use).of(head.headers)
             self.use = use
-        cycle = Cycle(self, door, head, connection, is_old)
+        cycle = Cycle(self, listener, head, connection, is_old)
         if may_wait and (excess := long_queries.excess_bytes(head)):
-            if door.excess_bytes + excess > long_queries.MAX_BYTES:
+            if listener.excess_bytes + excess > long_queries.MAX_BYTES:
                 raise Refused("blocked_bytes", 429, long_queries.TOO_LONG).of(head.headers)
             cycle.excess_bytes = excess
             self._count_excess(excess)
-        limit = BodyLimit(door.limits.body_bytes) if route is None else None if route.streams_body else route.body_limit(door.limits)
+        limit = (
+            BodyLimit(listener.limits.body_bytes) if route is None else None if route.streams_body else route.body_limit(listener.limits)
+        )
         self._body_limit, cycle.streams_body = limit, limit is None
         if limit is not None and "content-length" in head.headers and (length := int(head.headers["content-length"])) > limit.max_bytes:
             raise self._too_large(head, limit, length)
         try:
-            if door.rates.is_on and route is not None and (operation := route.operation(head.query)) is not None:
-                door.rates.admit(operation, of_own_client=True)
+            if listener.rates.is_on and route is not None and (operation := route.operation(head.query)) is not None:
+                listener.rates.admit(operation, of_own_client=True)
             cycle.awaits_continue = waits
         except RostraError as error:  # above a rate limit, or the query is invalid
             cycle.ready = error_answer(error)
@@ -441,10 +443,10 @@ class HttpProtocol(asyncio.Protocol):
 
     def _count_excess(self, size: int) -> None:
         self._excess_bytes += size
-        self.door.excess_bytes += size
+        self.listener.excess_bytes += size
 
     def _begin(self, cycle: Cycle) -> None:
-        if cycle.head.url and self.door.request_log.is_enabled():
+        if cycle.head.url and self.listener.request_log.is_enabled():
             cycle.logged = started(cycle.head.method, cycle.head.url)
         if self._queue is NO_QUEUE:
             if self._current is None and self._writable is None and not (self._has_ended or self.transport.is_closing()):
@@ -516,15 +518,15 @@ class HttpProtocol(asyncio.Protocol):
         done.release()
         if done.excess_bytes:
             self._count_excess(-done.excess_bytes)
-        self.door.answered["memo" if done.is_from_memo and done.way != "route" else done.way] += 1
+        self.listener.answered["memo" if done.is_from_memo and done.way != "route" else done.way] += 1
         if start[9:10] == b"5":
-            self.door.tally.errors += 1
+            self.listener.tally.errors += 1
         if self._timed_since:
             if not done.is_stream and (done.head.parameters is None or done.head.parameters.isdisjoint(WAITING)):
-                self.door.tally.latencies_s.append(perf_counter() - self._timed_since)
+                self.listener.tally.latencies_s.append(perf_counter() - self._timed_since)
             self._timed_since = 0.0
         if done.logged is not None:
-            self.door.request_log.add(done.logged, start, self._client, done.trace)
+            self.listener.request_log.add(done.logged, start, self._client, done.trace)
         if done.step is not None:
             done.end_step(start)
         if done.connection is CLOSES:
@@ -566,7 +568,7 @@ class HttpProtocol(asyncio.Protocol):
     def sweep(self, now: float) -> None:
         """Ends the connection if it has been in one state for longer than the limit of that state. Called about once a second. The time in
         which the client waits for this process does not count."""
-        limits = self.door.limits
+        limits = self.listener.limits
         is_blocked = self._writable is not None or self.transport.is_closing()
         if is_blocked or self._is_sending:
             self._check_progress(now)
@@ -579,7 +581,7 @@ class HttpProtocol(asyncio.Protocol):
             limit_s, ended = limits.body_timeout_s, ("body_timeout", 408, "The body of the request took too long")
         elif self._current is None:
             limit_s, ended = limits.idle_timeout_s, ("idle_timeout", 0, "")
-            if self.door.clients.is_surplus(self.peer, self.use, limits):
+            if self.listener.clients.is_surplus(self.peer, self.use, limits):
                 # Without a 429, which would seem to answer the next request.
                 limit_s, ended = min(limit_s, limits.header_timeout_s), ("connections", 0, "")
             if self._is_active:
@@ -597,7 +599,7 @@ class HttpProtocol(asyncio.Protocol):
         if progress.has_advanced():
             self._advanced_at = now
         elif progress.has_backlog:
-            if now - self._advanced_at >= self.door.limits.write_timeout_s:
+            if now - self._advanced_at >= self.listener.limits.write_timeout_s:
                 metrics.REFUSED.labels("write_timeout").inc()
                 self.transport.abort()
         elif not self.transport.is_closing():

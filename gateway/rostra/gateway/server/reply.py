@@ -23,7 +23,7 @@ from rostra.gateway.http.answer import (
     with_request_id,
 )
 from rostra.gateway.http.compression import LARGE_BYTES, accepts_gzip, compressed, compressed_now, is_worth_it
-from rostra.gateway.server.door import Door
+from rostra.gateway.server.listener import HttpListener
 from rostra.gateway.server.request_log import without_secrets
 from rostra.gateway.server.router import Head
 
@@ -58,7 +58,7 @@ class Reply(Struct, eq=False):
     """The answer to the request with ``head``. ``connection`` is its ``Connection`` header. ``is_old``: the client speaks HTTP/1.0."""
 
     _protocol: Connection
-    door: Door
+    listener: HttpListener
     head: Head
     connection: bytes
     is_old: bool = False
@@ -85,7 +85,7 @@ class Reply(Struct, eq=False):
 
     def send_later(self, make: Callable[[], Awaitable[Answer | StreamedAnswer]]) -> None:
         """Sends the answer that a task makes."""
-        self._task = self.door.spawn(self._send_made(make))
+        self._task = self.listener.spawn(self._send_made(make))
 
     async def _send_made(self, make: Callable[[], Awaitable[Answer | StreamedAnswer]]) -> None:
         try:
@@ -121,8 +121,8 @@ class Reply(Struct, eq=False):
                 self.send_later(lambda: compressed(answer))
                 return
             answer = compressed_now(answer)
-        headers = (*answer.headers, *self.door.rules.headers)
-        start = encode_head(answer.status, headers, self.door.date.now(), LENGTH % len(answer.body), self.connection)
+        headers = (*answer.headers, *self.listener.rules.headers)
+        start = encode_head(answer.status, headers, self.listener.date.now(), LENGTH % len(answer.body), self.connection)
         if self.head.method == "HEAD":  # its answer has the length of the body, but not the body
             self.write(start)
         elif len(answer.body) < LARGE_BYTES:
@@ -154,7 +154,7 @@ class Reply(Struct, eq=False):
             if self.is_old:
                 self.connection = CLOSES
             framing = UNTIL_CLOSED if self.is_old else CHUNKED
-            start = encode_head(200, (*answer.headers, *self.door.rules.headers), self.door.date.now(), framing, self.connection)
+            start = encode_head(200, (*answer.headers, *self.listener.rules.headers), self.listener.date.now(), framing, self.connection)
             if self.trace:
                 start = with_request_id(start, self.trace)
             self.has_begun = self.is_stream = True

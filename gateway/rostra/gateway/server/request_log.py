@@ -36,7 +36,7 @@ def started(method: str, url: bytes) -> StartedRequest:
 
 
 class RequestLog:
-    """The answered requests of one door. The event loop sends answers at the end of a turn, so their lines are made in the next one."""
+    """The answered requests of one listener. The event loop sends answers at the end of a turn, so their lines are made in the next one."""
 
     def __init__(self) -> None:
         self._answered: list[tuple[StartedRequest, bytes, tuple[str, int] | None, float, str]] = []

@@ -63,7 +63,7 @@ class Head(Struct, frozen=True):
 
 
 class Router:
-    """The routes of one door."""
+    """The routes of one listener."""
 
     def __init__(self, table: Table, reads: Reads, rules: Rules, guard: Guard, settings: GatewaySettings, writes: WriteQueue) -> None:
         self.prepared: dict[tuple[object, ...], Read] = {}

@@ -17,7 +17,7 @@ LOGIN_PATHS: Final = frozenset({"/v1/acl/oidc/callback", "/v1/acl/logout"})
 
 
 class Rules:
-    """The rules of one door. ``headers`` are added to each answer."""
+    """The rules of one listener. ``headers`` are added to each answer."""
 
     def __init__(self, settings: GatewaySettings) -> None:
         configured = ((_header_bytes(name), _header_bytes(value)) for name, value in settings.response_headers.items())

@@ -1,4 +1,4 @@
-"""The listening sockets of the HTTP door."""
+"""The listening sockets of the HTTP listener."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from functools import partial
 from typing import Final
 
 from rostra.common.model.addresses import host_port
-from rostra.common.net.accepting import Listener
+from rostra.common.net.accepting import Acceptor
 from rostra.common.net.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports, remove_closed_socket
 from rostra.common.taken_ports import TakenPorts
 from rostra.errors import AddressTaken
-from rostra.gateway.server.door import Door
+from rostra.gateway.server.listener import HttpListener
 from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.settings import GatewaySettings
 
@@ -29,11 +29,11 @@ REFUSAL: Final = (
 
 
 class Sockets:
-    """``start`` binds the sockets. ``stop`` closes them and the door. ``on_wait``: as in ``Listener``."""
+    """``start`` binds the sockets. ``stop`` closes them and the listener. ``on_wait``: as in ``Acceptor``."""
 
     def __init__(
         self,
-        door: Door,
+        listener: HttpListener,
         settings: GatewaySettings,
         tls: ssl.SSLContext | None = None,
         ports: Ports = OWN_PORTS,
@@ -43,12 +43,12 @@ class Sockets:
         """``HOST:PORT`` or ``unix://PATH`` of each open HTTP socket."""
         self.secure_addresses: list[str] = []
         """The same for HTTPS."""
-        self._door = door
+        self._listener = listener
         self._settings = settings
         self._tls = tls
         self._ports = ports
         self._on_wait = on_wait
-        self._servers: list[Listener] = []
+        self._servers: list[Acceptor] = []
         self._paths: list[str] = []
         self._taken = TakenPorts()
 
@@ -100,13 +100,13 @@ class Sockets:
         return host_port(host, port)
 
     def _serve(self, listener: socket.socket, tls: ssl.SSLContext | None) -> None:
-        connect, limit_s = partial(HttpProtocol, self._door), self._door.limits.tls_handshake_timeout_s
+        connect, limit_s = partial(HttpProtocol, self._listener), self._listener.limits.tls_handshake_timeout_s
         self._servers.append(
-            Listener("http", listener, connect, refusal=REFUSAL, tls=tls, handshake_timeout_s=limit_s, on_wait=self._on_wait)
+            Acceptor("http", listener, connect, refusal=REFUSAL, tls=tls, handshake_timeout_s=limit_s, on_wait=self._on_wait)
         )
 
     async def stop(self, *, has_successor: bool = False) -> None:
-        """Accepts no more connections, and closes the open ones after their answers. ``has_successor``: as in ``Door.stop``."""
+        """Accepts no more connections, and closes the open ones after their answers. ``has_successor``: as in ``HttpListener.stop``."""
         await self._taken.close()
         is_shared = self._ports.is_shared()
         await asyncio.gather(*(server.finish() for server in self._servers))
@@ -114,7 +114,7 @@ class Sockets:
             server.close()
         for path in () if is_shared else self._paths:
             remove_closed_socket(path)
-        await self._door.stop(has_successor=is_shared or has_successor)
+        await self._listener.stop(has_successor=is_shared or has_successor)
         self._servers.clear()
         self._paths.clear()
         self.addresses.clear()

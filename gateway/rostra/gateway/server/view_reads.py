@@ -34,16 +34,16 @@ class ViewRead(Struct, eq=False):
     _loading: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        read, door = self._read, self._reply.door
+        read, listener = self._read, self._reply.listener
         if read.is_cached:
-            door.reads.reader.subscribe(read.topics)
+            listener.reads.reader.subscribe(read.topics)
         if read.options.max_stale_s:
-            read = self._read = read.at(door.reads.reader.contact)
-        if read.near or (not read.results.index and read in door.reads.first_reads):
+            read = self._read = read.at(listener.reads.reader.contact)
+        if read.near or (not read.results.index and read in listener.reads.first_reads):
             self._answer_in_task(may_block=self._may_block)
         elif read.consistency is not Consistency.STALE:
-            door.batches[read.consistency].join(self)
-        elif self.shared_read is not None and (encoded := door.cached_response(read)):
+            listener.batches[read.consistency].join(self)
+        elif self.shared_read is not None and (encoded := listener.cached_response(read)):
             self._reply.write(encoded)
         else:
             self.answer_from_views(None)
@@ -77,7 +77,7 @@ class ViewRead(Struct, eq=False):
         self._reply.write(encoded)
 
     def fail(self, error: Exception) -> None:
-        read, reads = self._read, self._reply.door.reads
+        read, reads = self._read, self._reply.listener.reads
         if not isinstance(error, RostraError):
             self._reply.fail(error)
         elif read.lookup.listing and is_for_size(error, read.consistency, reads.reader.contact):
@@ -88,7 +88,7 @@ class ViewRead(Struct, eq=False):
     def reached(self, future: asyncio.Future[Barrier]) -> None:
         """Continues after a barrier that has failed, or if the request shares its response with no other."""
         if self._may_block:  # thousands may have gathered behind one barrier
-            self._reply.door.bursts.run(partial(self._go_on, future))
+            self._reply.listener.bursts.run(partial(self._go_on, future))
         else:
             self._go_on(future)
 
@@ -108,21 +108,21 @@ class ViewRead(Struct, eq=False):
             return
         read = self._read
         try:
-            reading = self._reply.door.reads.reader.peek(read.topics, barrier) if self._rights.is_current else None
+            reading = self._reply.listener.reads.reader.peek(read.topics, barrier) if self._rights.is_current else None
         except RostraError as error:  # too many topics are subscribed
             self.fail(error)
             return
         if reading is not None or not self._rights.is_current or read.options.max_stale_s:
             self._answer(reading)
         elif self._may_block:
-            self._loading = self._reply.door.spawn(self._load())
+            self._loading = self._reply.listener.spawn(self._load())
         else:
             self._answer(None)
 
     async def _load(self) -> None:
         """Gets the views, so that the query can be parked. One that stays in a task takes much more memory."""
         try:
-            reading = await self._reply.door.reads.reader.read(self._read.topics, self._read.consistency)
+            reading = await self._reply.listener.reads.reader.read(self._read.topics, self._read.consistency)
             self._loading = None
             self._answer(reading if self._rights.is_current else None)
         except Exception as error:
@@ -144,7 +144,7 @@ class ViewRead(Struct, eq=False):
 
     def _park(self) -> None:
         try:
-            self._parked = self._reply.door.parking.park(self._read, self._due)
+            self._parked = self._reply.listener.parking.park(self._read, self._due)
         except RostraError as error:
             self._reply.fail(error)
             return
@@ -168,14 +168,14 @@ class ViewRead(Struct, eq=False):
             self._send(reading, answers)
 
     def _send(self, reading: Reading, answers: dict[Read, bytes]) -> None:
-        read, reply, door = self._read, self._reply, self._reply.door
-        if not door.reads.can_render_at_once(read, reading):
-            reply.send_later(partial(door.reads.render_in_slices, read, reading))
+        read, reply, listener = self._read, self._reply, self._reply.listener
+        if not listener.reads.can_render_at_once(read, reading):
+            reply.send_later(partial(listener.reads.render_in_slices, read, reading))
         elif reply.connection is KEEPS:
-            encoded = answers[read] = door.reads.encoded_response(read, reading, door.date.now(), door.rules.headers)
+            encoded = answers[read] = listener.reads.encoded_response(read, reading, listener.date.now(), listener.rules.headers)
             reply.write(encoded)
         else:
-            reply.send(door.reads.render(read, reading))
+            reply.send(listener.reads.render(read, reading))
 
 
 class KeyViewRead(ViewRead, eq=False):

@@ -28,7 +28,7 @@ class CatchUp:
         own = settings.identity
         identity = Identity(name=own.node_name, id=own.node_id, datacenter=own.datacenter, address="", wan_address="", server=True)
         self._own = certificates.internal_rpc
-        self._door = settings.roles.gossip[0]
+        self._listener = settings.roles.gossip[0]
         self._reporter = Reporter(settings, identity, self._own, gossip, GossipView(own.datacenter), certificates.follow)
         self._has_warned = False
 
@@ -36,7 +36,7 @@ class CatchUp:
         """Renews an expired certificate, and reports if TLS with gossip fails. A report waits for a leader, so a cluster that starts as
         a whole must not wait for one."""
         await self._reporter.keep_files()
-        if not (reason := (await check_peer(self._door, self._own.material)).reason):
+        if not (reason := (await check_peer(self._listener, self._own.material)).reason):
             return
         before = self._reporter.epoch
         await self._reporter.report()

@@ -16,7 +16,7 @@ from rostra.agent.tls.peer_check import check_peer
 from rostra.common.files.locks import Taken, lock_file
 from rostra.config import Settings
 from rostra.config.layouts.node_key import on_tcp
-from rostra.config.roles import SERVER_ROLES, WITHOUT_DOOR
+from rostra.config.roles import SERVER_ROLES, WITHOUT_LISTENER
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
@@ -60,15 +60,15 @@ async def wait_for_files(settings: Settings, last: Path) -> None:
 
 
 async def _require_shared_directory(settings: Settings, last: Path) -> None:
-    """An address proves nothing, because containers share a volume. But gossip locks its directory before it opens its door."""
+    """An address proves nothing, because containers share a volume. But gossip locks its directory before it opens its listener."""
     data, failures = Path(settings.server.data_dir), Failures("no process with gossip uses the data directory of this one")
-    doors = on_tcp(settings.roles.gossip)
+    listeners = on_tcp(settings.roles.gossip)
     while True:
-        answers = bool(doors) and bool((await check_peer(doors[0], None)).reason)
+        answers = bool(listeners) and bool((await check_peer(listeners[0], None)).reason)
         if _exists(data / "gossip.lock") or _exists(last):
             return
         if answers:
-            raise RostraError(f"gossip at {doors[0]} has another data directory than {data}: {_advice(settings)}")
+            raise RostraError(f"gossip at {listeners[0]} has another data directory than {data}: {_advice(settings)}")
         failures.note(RostraError(f"if gossip runs on another host, {_advice(settings)}"))
         await asyncio.sleep(LOOK_S)
 
@@ -76,7 +76,7 @@ async def _require_shared_directory(settings: Settings, last: Path) -> None:
 def _advice(settings: Settings) -> str:
     if not settings.admission.is_on:
         return "with auto_encrypt, the roles of a node must share one directory"
-    if WITHOUT_DOOR.issuperset(settings.roles.run):
+    if WITHOUT_LISTENER.issuperset(settings.roles.run):
         return "run this role as a replica, with -servers and an invitation"
     if settings.etcd.is_on or not settings.server.enabled:
         return f"the roles of a secure {'server on etcd' if settings.server.enabled else 'client'} must share one directory"

@@ -82,9 +82,9 @@ async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> 
 
 async def own_ports(settings: Settings) -> list[str]:
     """The admission port of this server's catalog, if that has another host."""
-    doors = on_tcp(settings.roles.catalog) if settings.admission.node_key else ()
+    listeners = on_tcp(settings.roles.catalog) if settings.admission.node_key else ()
     port = settings.ports.admission
-    return [host_port(each.host, port) for each in await _all_of(doors, port)]
+    return [host_port(each.host, port) for each in await _all_of(listeners, port)]
 
 
 async def _all_of(entries: Sequence[str], port: int) -> list[Address]:

@@ -16,8 +16,8 @@ from rostra.agent import compose as builders
 from rostra.agent.compose.colocated import Colocated
 from rostra.agent.context import Component, ProcessContext, combine, readiness_of
 from rostra.agent.control import Control
-from rostra.agent.doors.doors import build_doors
-from rostra.agent.process import Door, Role
+from rostra.agent.listeners.listeners import build_listeners
+from rostra.agent.process import Listener, Role
 
 LATE: Final = {
     "": ("re2",),
@@ -75,10 +75,10 @@ def compose(process: ProcessContext) -> Composition:
     node.node.own.dns = dns.role.lookups if dns and runs("dns") else None
     if consensus or catalog:  # an import blocks the event loop, and Raft must not wait for one
         load_early(process.settings.roles.run)
-    public = gateway.doors if gateway else ()
+    public = gateway.listeners if gateway else ()
     return Composition(
         services=services,
-        doors=(*public, *build_doors(process, control, readiness, consensus, catalog, views.hub if views else None)),
+        listeners=(*public, *build_listeners(process, control, readiness, consensus, catalog, views.hub if views else None)),
         client_facing=(*(each.role for each in (dns, gateway, watches) if each), *public),
         control=control,
         consensus=consensus,
@@ -93,9 +93,9 @@ class Composition(Struct, frozen=True, kw_only=True):
     """The services of a process, ready to be started."""
 
     services: Component
-    doors: Sequence[Door]
+    listeners: Sequence[Listener]
     """The gRPC listeners and the metrics port, in order of start."""
-    client_facing: Sequence[Door]
+    client_facing: Sequence[Listener]
     """The parts and listeners that serve clients, or are one."""
     control: Control
     consensus: builders.consensus.Consensus | None

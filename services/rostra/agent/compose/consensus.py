@@ -1,7 +1,7 @@
 """Builds the consensus service.
 
 Needs:  gossip, to find the other servers.
-Ports:  ``ports.server`` (8300), which ``rostra.agent.doors`` opens, because it also serves the catalog to client agents.
+Ports:  ``ports.server`` (8300), which ``rostra.agent.listeners`` opens, because it also serves the catalog to client agents.
 Offers: ConsensusService, and RaftService unless the log is on etcd.
 """
 

@@ -22,9 +22,9 @@ from rostra.agent.context import ProcessContext, Service
 from rostra.agent.node.dns_lookups import NodeLookups
 from rostra.agent.node.node import NodeServicer
 from rostra.agent.node.server_roles import ServerRoles
-from rostra.agent.process import Door
+from rostra.agent.process import Listener
 from rostra.agent.tls.contexts import server_context
-from rostra.agent.tls.credentials import door_credentials
+from rostra.agent.tls.credentials import listener_credentials
 from rostra.agent.upstream.elections import Elections
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess
 from rostra.common.admission.directory import AdmissionDirectory
@@ -84,12 +84,12 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
         replica=agent,
         is_in_service=lambda: balancer.ready if balancer else not control.is_leaving,
     )
-    port = build_port(backends, grpc_settings(settings), door_credentials(process.wiring.certificates.grpc), process.ports("gateway"))
-    return Gateway(role=role, parts=(xds, role), handlers=handlers, doors=(port,))
+    port = build_port(backends, grpc_settings(settings), listener_credentials(process.wiring.certificates.grpc), process.ports("gateway"))
+    return Gateway(role=role, parts=(xds, role), handlers=handlers, listeners=(port,))
 
 
 class Gateway(Service[GatewayRole], frozen=True, kw_only=True):
-    doors: Sequence[Door] = ()
+    listeners: Sequence[Listener] = ()
     """The gRPC port, unless it is disabled."""
 
 

@@ -33,7 +33,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.targets import UNIX, host_name
 from rostra.config import Loaded, Settings
-from rostra.config.roles import WITHOUT_DOOR
+from rostra.config.roles import WITHOUT_LISTENER
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, Unsupported
 from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
@@ -247,7 +247,7 @@ class IdentitySearch:
                 return last
         # DNS and the gateway write nothing in the node's name, so any identity serves. Without a token, DNS would deny every service.
         has_token = not acl.enabled or acl.tokens.default or (acl.tokens.dns and roles == ("dns",))
-        if WITHOUT_DOOR.issuperset(roles) and "upstreams.catalog" in self._loaded.given and has_token:
+        if WITHOUT_LISTENER.issuperset(roles) and "upstreams.catalog" in self._loaded.given and has_token:
             with contextlib.suppress(RostraError):
                 self.is_provisional = await answer_of(is_serving(self._wiring.channel("catalog"), timeout_s=ANSWER_S))
         return NodeFacts(configured(), enforces=not acl.enabled) if self.is_provisional else None

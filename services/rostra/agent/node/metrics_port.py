@@ -21,7 +21,7 @@ from rostra.agent.node.roster import troubles_of
 from rostra.agent.process import Role
 from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.processes import ProcessState
-from rostra.common.net.accepting import Listener, as_streams
+from rostra.common.net.accepting import Acceptor, as_streams
 from rostra.common.net.listening import bind_port, refusal
 from rostra.common.net.sending import SendProgress
 from rostra.common.taken_ports import taken_in
@@ -49,7 +49,7 @@ class _HttpPort(ABC):
 
     def __init__(self, address: str) -> None:
         self._address = address
-        self._listeners: list[Listener] = []
+        self._listeners: list[Acceptor] = []
 
     async def stop(self) -> None:
         while self._listeners:
@@ -67,7 +67,7 @@ class _HttpPort(ABC):
             addresses = {str(address[0]) for *_, address in found}
             bound = [on_error.enter_context(bind_port("metrics port", each, int(port), socket.SOCK_STREAM)) for each in addresses]
             on_error.pop_all()
-        self._listeners = [Listener("metrics", each, as_streams(self._serve, MAX_HEAD_BYTES)) for each in bound]
+        self._listeners = [Acceptor("metrics", each, as_streams(self._serve, MAX_HEAD_BYTES)) for each in bound]
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:

@@ -36,18 +36,18 @@ LAST_ANSWER_S: Final = 0.1
 MAX_REASON_CHARACTERS: Final = 300
 LINES_AT_ONCE: Final = 16
 LINE_CHARACTERS: Final = 15_000
-"""A longer log line is cut, so that a message stays below the limit of a door."""
+"""A longer log line is cut, so that a message stays below the limit of a listener."""
 
 Reload = Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]]
 
 
 class OwnProcess:
-    """``door`` is the socket of this process, if it has one. ``tokens`` is None without the ``acl`` block."""
+    """``listener`` is the socket of this process, if it has one. ``tokens`` is None without the ``acl`` block."""
 
     def __init__(
         self,
         settings: Settings,
-        door: str,
+        listener: str,
         tokens: AgentTokens | None,
         *,
         reload: Reload,
@@ -78,7 +78,7 @@ class OwnProcess:
         """Set in a process with the dns role."""
         self.parts: Sequence[Role] = ()
         self._services: Sequence[Role] = ()
-        self._address = _own_address(settings, door)
+        self._address = _own_address(settings, listener)
         self._addresses = settings.addresses
         self._host = socket.gethostname()
         self._reload = reload
@@ -211,11 +211,11 @@ async def _logs(request: StreamLogsRequest) -> AsyncGenerator[OrderOutcome, None
                 yield OrderOutcome(lines=messages[first : first + LINES_AT_ONCE])
 
 
-def _own_address(settings: Settings, door: str) -> str:
+def _own_address(settings: Settings, listener: str) -> str:
     """Returns where the process listens. A wildcard is replaced with the host's address, unless the host has several."""
     for_clients = _address_for_clients(settings)
     is_remote = any(not each.startswith("unix:") for each in settings.roles.gossip)
-    address = settings.roles.grpc_addr or (for_clients if is_remote else door) or door or for_clients
+    address = settings.roles.grpc_addr or (for_clients if is_remote else listener) or listener or for_clients
     host, _, port = address.rpartition(":")
     if not address or address.startswith("unix:") or not is_unspecified(host.strip("[]")):
         return address
@@ -227,6 +227,6 @@ def _own_address(settings: Settings, door: str) -> str:
 
 def _address_for_clients(settings: Settings) -> str:
     addresses, ports = settings.addresses, settings.ports
-    doors = [(addresses.http, ports.http), (addresses.https, ports.https)] if "gateway" in settings.roles.run else []
-    doors += [(addresses.dns, ports.dns)] if "dns" in settings.roles.run else []
-    return next((host if host.startswith(UNIX) else host_port(host, port) for hosts, port in doors if port > 0 for host in hosts), "")
+    listeners = [(addresses.http, ports.http), (addresses.https, ports.https)] if "gateway" in settings.roles.run else []
+    listeners += [(addresses.dns, ports.dns)] if "dns" in settings.roles.run else []
+    return next((host if host.startswith(UNIX) else host_port(host, port) for hosts, port in listeners if port > 0 for host in hosts), "")

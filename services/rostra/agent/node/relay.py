@@ -53,7 +53,7 @@ from rostra.common.role_clients.gossip import LAN, WAN, GossipClient
 from rostra.common.rpc.health import is_serving
 from rostra.common.system import boot_id
 from rostra.common.telemetry import troubles
-from rostra.config.roles import CLIENT_ROLES, SERVER_ROLES, WITHOUT_DOOR
+from rostra.config.roles import CLIENT_ROLES, SERVER_ROLES, WITHOUT_LISTENER
 from rostra.config.values import ALL_ROLES
 from rostra.errors import BadRequest, Conflict, RostraError
 from rostra.v1 import processes_pb2_grpc
@@ -189,7 +189,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     def _expected_roles(self) -> dict[str, bool]:
         """A new cluster has had no DNS and no gateway. That lets those of the former one follow it (``identity_rules.was_rebuilt``)."""
-        roles = [role for role in self._elsewhere if not (self._awaits_cluster and role in WITHOUT_DOOR)]
+        roles = [role for role in self._elsewhere if not (self._awaits_cluster and role in WITHOUT_LISTENER)]
         return {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
 
     def _valid_looks(self) -> float:

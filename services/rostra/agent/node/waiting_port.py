@@ -18,7 +18,7 @@ OPEN_AFTER_S: Final = 1.0
 
 
 class WaitingPort:
-    """Listens on ``address``, unless that is empty. As the first door of the process, it releases the address in ``start``."""
+    """Listens on ``address``, unless that is empty. As the first listener of the process, it releases the address in ``start``."""
 
     def __init__(self, address: str) -> None:
         self._address = address

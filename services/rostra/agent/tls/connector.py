@@ -28,7 +28,7 @@ log = logging.getLogger("rostra.rpc")
 
 
 class CertificateNames(Struct, frozen=True):
-    """The names expected in certificates of this cluster: ``server`` at the ports of a server, either name at a role door."""
+    """The names expected in certificates of this cluster: ``server`` at the ports of a server, either name at a role listener."""
 
     server: str = ""
     client: str = ""
@@ -53,7 +53,7 @@ class _Peer:
 
 
 class SecureConnector:
-    """A ``rostra.common.rpc.channels.Connector`` to servers. Role doors have their own method, because clients have them too."""
+    """A ``rostra.common.rpc.channels.Connector`` to servers. Role listeners have their own method, because clients have them too."""
 
     def __init__(self, certificates: ProcessCertificates, names: CertificateNames) -> None:
         self._certificates = certificates
@@ -63,11 +63,11 @@ class SecureConnector:
 
     def connect(self, target: str) -> aio.Channel:
         """Opens a channel to a server, without TLS if no authority is configured. If the server then requires TLS, the log names it."""
-        return self._channel(target, at_role_door=False)
+        return self._channel(target, at_role_listener=False)
 
-    def connect_to_role_door(self, target: str) -> aio.Channel:
-        """Like ``connect``, for the role door of a server or a client."""
-        return self._channel(target, at_role_door=True)
+    def connect_to_role_listener(self, target: str) -> aio.Channel:
+        """Like ``connect``, for the role listener of a server or a client."""
+        return self._channel(target, at_role_listener=True)
 
     async def close(self) -> None:
         """Cancels running checks. The callers of ``connect`` close their channels."""
@@ -76,11 +76,11 @@ class SecureConnector:
             check.cancel()
         await asyncio.gather(*checks, return_exceptions=True)
 
-    def _channel(self, target: str, *, at_role_door: bool) -> aio.Channel:
+    def _channel(self, target: str, *, at_role_listener: bool) -> aio.Channel:
         if target.startswith("unix:") or ":" not in target:
             return connect(target)
-        peer = self._peers.setdefault((target, at_role_door), _Peer(self._names.server))
-        allowed = (self._names.server, *((self._names.client,) if at_role_door else ()))
+        peer = self._peers.setdefault((target, at_role_listener), _Peer(self._names.server))
+        allowed = (self._names.server, *((self._names.client,) if at_role_listener else ()))
         channel = RenewableChannel(partial(self._open, target, peer), partial(self._start_check, target, peer, allowed))
         peer.channels.add(channel)
         return channel

@@ -37,7 +37,7 @@ def restrict_grpc(tls: Tls) -> None:
 
 
 def server_credentials(certificates: Certificates, *, ask_clients: bool) -> grpc.ServerCredentials:
-    """Creates the credentials of a door. With ``ask_clients``, clients need a certificate from a trusted authority."""
+    """Creates the credentials of a listener. With ``ask_clients``, clients need a certificate from a trusted authority."""
     served = certificates.material
 
     def current() -> grpc.ServerCertificateConfiguration | None:
@@ -64,8 +64,8 @@ def _configuration(material: Material) -> grpc.ServerCertificateConfiguration:
     return grpc.ssl_server_certificate_configuration([(material.key, material.chain)], material.authorities or None)
 
 
-def door_credentials(certificates: Certificates | None) -> grpc.ServerCredentials | None:
-    """Returns the credentials of a door with TLS; None for one without."""
+def listener_credentials(certificates: Certificates | None) -> grpc.ServerCredentials | None:
+    """Returns the credentials of a listener with TLS; None for one without."""
     if certificates is None:
         return None
     return server_credentials(certificates, ask_clients=certificates.settings.verify_incoming)

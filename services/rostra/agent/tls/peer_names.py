@@ -12,13 +12,13 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.common.listener.who_may_call import Peer
 
 Properties = Mapping[str, Sequence[bytes]]
-"""gRPC's ``auth_context`` of a call. It is empty unless the door has demanded a certificate, and has verified it."""
+"""gRPC's ``auth_context`` of a call. It is empty unless the listener has demanded a certificate, and has verified it."""
 
 _FIRST_IN_PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")
 
 
 class PeerNames:
-    """Judges the callers of the server port and of role doors."""
+    """Judges the callers of the server port and of role listeners."""
 
     def __init__(self, certificates: ProcessCertificates, names: CertificateNames) -> None:
         self._certificates = certificates.internal_rpc

@@ -35,7 +35,7 @@ class IncomingCalls:
         self._open = Counter[str]()
 
     def methods(self, handlers: Handlers) -> Handlers:
-        """Returns the catalog's methods that links may call. The door must set ``LINK``."""
+        """Returns the catalog's methods that links may call. The listener must set ``LINK``."""
         return Handlers({path: self._for_links(path, handlers.methods[path]) for path in LINK_METHODS})
 
     def _for_links(self, path: str, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
@@ -54,7 +54,7 @@ class IncomingCalls:
                 return await refuse(path, error, context)
 
         async def end_if_revoked(context: Any) -> None:
-            """Otherwise the stream would tell the reader's clients that their tokens are unknown, until the door ends it."""
+            """Otherwise the stream would tell the reader's clients that their tokens are unknown, until the listener ends it."""
             try:
                 self._secret_of(_mark())
             except RostraError as error:

@@ -13,6 +13,6 @@
 ``key_line``        lets barriers and discovery pass thousands of subscriptions of keys
 ``questions``       one service or node for a single read, without a subscription
 ``topic_lists``     ``ListTopic``: the pages of a large list as messages
-``member_claims``   tells a door whether its callers are admitted nodes
+``member_claims``   tells a listener whether its callers are admitted nodes
 ``older_watchers``  serves agents that do not notice a log that was put back
 """

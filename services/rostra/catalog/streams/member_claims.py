@@ -1,4 +1,4 @@
-"""Tells a door whether the keys of its callers are those of admitted nodes (docs/design/doors.md#members)."""
+"""Tells a listener whether the keys of its callers are those of admitted nodes (docs/design/doors.md#members)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Filter expressions in Consul's grammar on rostra's own types, for both the HTTP and the gRPC doors.
+"""Filter expressions in Consul's grammar on rostra's own types, for both the HTTP and the gRPC listeners.
 
 ``expressions``  compiles an expression to a predicate
 ``selectors``    the fields of each type of record

@@ -1,12 +1,12 @@
 """The server side of gRPC: listeners, and the rules that they apply to each call.
 
-``doors``               listeners that serve them on ports and unix sockets
+``grpc_listener``               listeners that serve them on ports and unix sockets
 ``who_may_call``        who may call each method at each kind of listener; ``gate`` enforces it
 ``intake``              limits the requests that a port reads before it has authorized them; ``intake_turns`` is its queue
 ``link_rules``          the methods and fields that may cross a link between clusters
 ``addressee``           refuses a call that is meant for another node or role
 ``failed_logins``       limits the rate of failed logins
-``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a door
+``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a listener
 ``write_queue``         refuses the writes of clients that exceed the capacity of the cluster
 ``followed_calls``      takes ``x-request-id`` and ``traceparent`` from a call, and puts the ID into its answer
 ``forward``             serves methods of roles in other processes

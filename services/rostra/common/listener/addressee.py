@@ -1,4 +1,4 @@
-"""A call between roles names the role, the node and the cluster that it is meant for, and the door of any other process refuses it
+"""A call between roles names the role, the node and the cluster that it is meant for, and the listener of any other process refuses it
 (docs/design/processes.md#identity-checks). Calls without this metadata are served, and versions before 0.7 ignore it."""
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Addressee(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Recipient(msgspec.Struct, frozen=True):
-    """The process behind a door."""
+    """The process behind a listener."""
 
     identity: Identity
     roles: tuple[str, ...]
@@ -61,7 +61,7 @@ class Recipient(msgspec.Struct, frozen=True):
         return wanted.node_id.lower() in ("", own.id.lower()) or wanted.or_name == (own.name, own.datacenter)
 
     def refusal(self, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
-        """Returns a handler that refuses the call as not applied. ``handler`` is None for a method that the door does not have."""
+        """Returns a handler that refuses the call as not applied. ``handler`` is None for a method that the listener does not have."""
         reached = f"{', '.join(self.roles)} of {describe_node(self.identity, self.cluster())}"
         error = NotServed(f"a call between roles reached the wrong process: {reached}")
         trailers = ((DETAIL_KEY, detail_from_error(error).SerializeToString()), (REACHED_KEY, reached.encode()))

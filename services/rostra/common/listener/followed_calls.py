@@ -1,4 +1,4 @@
-"""Calls with ``x-request-id`` or ``traceparent`` at a door (``rostra.common.tracing``).
+"""Calls with ``x-request-id`` or ``traceparent`` at a listener (``rostra.common.tracing``).
 
 The ID of the answer is in its trailing metadata. After initial metadata, the retry policy of a gRPC client would not repeat a failed call.
 """
@@ -21,7 +21,7 @@ _OF_SERVER: Final = ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL"
 
 
 def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is_public: bool) -> grpc.RpcMethodHandler[Any, Any] | None:
-    """The handler for one call, if it is followed. At the public door it is a step of the gateway, and may begin a trace."""
+    """The handler for one call, if it is followed. At the public listener it is a step of the gateway, and may begin a trace."""
     request_id = parent = state = ""
     for key, value in metadata:
         if key == ID_KEY:

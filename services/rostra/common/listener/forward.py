@@ -1,5 +1,5 @@
-"""Serves methods of roles in other processes by forwarding the bytes. So the public door of a node is complete, although its roles run in
-separate processes.
+"""Serves methods of roles in other processes by forwarding the bytes. So the public listener of a node is complete, although its roles run
+in separate processes.
 """
 
 from __future__ import annotations

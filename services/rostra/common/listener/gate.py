@@ -1,4 +1,4 @@
-"""Enforces ``who_may_call`` in front of the methods of a door, also forwarded ones. A refused request never reaches its method."""
+"""Enforces ``who_may_call`` in front of the methods of a listener, also forwarded ones. A refused request never reaches its method."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from urllib.parse import unquote
 import grpc
 from prometheus_client import Counter
 
-from rostra.common.listener.who_may_call import Listener, Only, Peer, Right, Who, offered
+from rostra.common.listener.who_may_call import ListenerKind, Only, Peer, Right, Who, offered
 from rostra.common.log_limit import LogLimit
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.handlers import Handlers
@@ -57,7 +57,7 @@ class TokenRights(Protocol):
 
 
 class Judges(NamedTuple):
-    """What a door needs for the rows of the kind ``Only``."""
+    """What a listener needs for the rows of the kind ``Only``."""
 
     standing: Callable[[Peer, Any], Awaitable[Standing]]
     """Gets the context of the call."""
@@ -66,9 +66,9 @@ class Judges(NamedTuple):
     """Methods that judge the token themselves. With access control, they answer the calls that only a token permits."""
 
 
-def guarded(handlers: Handlers, listener: Listener, judges: Judges | None = None, rows: Mapping[str, Who] | None = None) -> Handlers:
-    """The methods that the listener offers, each for the callers that its row names. Without ``judges``, a method that the door would have
-    to judge is not offered. ``rows`` replaces the listener's own rules."""
+def guarded(handlers: Handlers, listener: ListenerKind, judges: Judges | None = None, rows: Mapping[str, Who] | None = None) -> Handlers:
+    """The methods that the listener offers, each for the callers that its row names. Without ``judges``, a method that the listener would
+    have to judge is not offered. ``rows`` replaces the listener's own rules."""
     rows, shown = rows or offered(listener), Handlers()
     gate = _Gate(listener, judges) if judges is not None else None
     for path in handlers.methods.keys() & rows.keys():
@@ -81,9 +81,9 @@ def guarded(handlers: Handlers, listener: Listener, judges: Judges | None = None
 
 
 class Refusals:
-    """Counts and logs the calls that a door refuses."""
+    """Counts and logs the calls that a listener refuses."""
 
-    def __init__(self, listener: Listener) -> None:
+    def __init__(self, listener: ListenerKind) -> None:
         self._listener = listener
         self._limit = LogLimit(MAX_NAMED)
 
@@ -101,7 +101,7 @@ class Refusals:
 
 
 class _Gate:
-    def __init__(self, listener: Listener, judges: Judges) -> None:
+    def __init__(self, listener: ListenerKind, judges: Judges) -> None:
         self._listener = listener
         self._judges = judges
         self._refusals = Refusals(listener)
@@ -130,7 +130,7 @@ class _Gate:
             if standing is Standing.FOR_NOW and handler.stream_stream:
                 request = self._while_admitted(request, path, who, context)
             # Attach sends the log without further requests. The streams of the server port only respond to requests.
-            checks_responses = standing is Standing.FOR_NOW and self._listener is Listener.ROLE_DOOR
+            checks_responses = standing is Standing.FOR_NOW and self._listener is ListenerKind.ROLE_DOOR
             async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:
                     if checks_responses and await judges.standing(who.peer, context) is Standing.NO:

@@ -1,4 +1,4 @@
-"""The rate limits in front of the gRPC methods that count for them. Only doors have them: a call within the process belongs to a
+"""The rate limits in front of the gRPC methods that count for them. Only listeners have them: a call within the process belongs to a
 request that was counted already, or to the process's own work."""
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ QUEUED: Final = frozenset(
 _ONLY_HEADER: Final = catalog_pb2.GetAutopilotRequest
 """Decodes only the header of another request."""
 
-_DOOR: Final[ContextVar[tuple[Rates, bool] | None]] = ContextVar("rates of the door", default=None)
+_LISTENER: Final[ContextVar[tuple[Rates, bool] | None]] = ContextVar("rates of the door", default=None)
 
 
 def with_rates(handlers: Handlers, rates: Rates, *, for_clients: bool) -> Handlers:
-    """The same methods behind the limits. ``for_clients``: programs use this door, not other agents."""
+    """The same methods behind the limits. ``for_clients``: programs use this listener, not other agents."""
     rated = Handlers(handlers.methods)
     for path in rated.methods.keys() & {*OPERATIONS, WRITE_STREAM}:
         rated.methods[path] = _rated(path, rated.methods[path], rates, for_clients)
@@ -52,25 +52,25 @@ def with_rates(handlers: Handlers, rates: Rates, *, for_clients: bool) -> Handle
 def admit_write(write: catalog_stream_pb2.Write) -> None:
     """Counts a write of the present Write stream. Raises ``Busy``. What an agent registers for no client is its anti-entropy. A stream
     that an agent passes on names its client."""
-    door = _DOOR.get()
-    if door is not None and door[0].is_on:
-        rates, for_clients = door
+    listener = _LISTENER.get()
+    if listener is not None and listener[0].is_on:
+        rates, for_clients = listener
         if for_clients or write.client or write.command.WhichOneof("kind") not in _OF_ANTI_ENTROPY or client_addresses()[1]:
             rates.admit(Operation.WRITE, of_own_client=for_clients)
 
 
 def queue_for(write: catalog_stream_pb2.Write) -> WriteQueue | None:
     """Returns the queue for a write of the present Write stream. An agent's own writes, such as health updates, have none."""
-    door = _DOOR.get()
-    if door is not None and (write.client or is_client_stream()):
-        return door[0].writes
+    listener = _LISTENER.get()
+    if listener is not None and (write.client or is_client_stream()):
+        return listener[0].writes
     return None
 
 
 def is_client_stream() -> bool:
     """Whether an application has opened the present Write stream, directly or through an agent."""
-    door = _DOOR.get()
-    return door is not None and (door[1] or bool(client_addresses()[1]))
+    listener = _LISTENER.get()
+    return listener is not None and (listener[1] or bool(client_addresses()[1]))
 
 
 def _size_and_datacenter(request: Any) -> tuple[int, str]:
@@ -120,7 +120,7 @@ def _rated(path: str, handler: Any, rates: Rates, for_clients: bool) -> grpc.Rpc
 
     async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
         if path == WRITE_STREAM:
-            _DOOR.set((rates, for_clients))
+            _LISTENER.set((rates, for_clients))
         elif rates.is_on:
             await admit(request, context)
         async with contextlib.aclosing(behaviour(request, context)) as messages:

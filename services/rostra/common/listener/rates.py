@@ -1,7 +1,7 @@
 """The rate limits of a process: ``limits.rpc_rate`` and ``limits.request_limits`` (docs/reference/limits.md).
 
-The doors ask here before they start a request of a client. Raft, gossip, the leader's duties, anti-entropy and renewals never ask: if they
-were refused, a client that exceeds the rate would cost others their locks, or keep a dead instance in DNS.
+The listeners ask here before they start a request of a client. Raft, gossip, the leader's duties, anti-entropy and renewals never ask: if
+they were refused, a client that exceeds the rate would cost others their locks, or keep a dead instance in DNS.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class RateSettings(Struct, frozen=True, kw_only=True):
 
 
 class Rates:
-    """The limits that apply in this process. While ``is_on`` is False, the doors need not ask."""
+    """The limits that apply in this process. While ``is_on`` is False, the listeners need not ask."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.is_on = False

@@ -1,4 +1,4 @@
-"""``grpc.reflection.v1`` (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md): describes the services of a door."""
+"""``grpc.reflection.v1`` (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md): describes the services of a listener."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
 }
 
 
-class Listener(enum.Enum):
+class ListenerKind(enum.Enum):
     """The columns. The values are the names in logs and metrics."""
 
     GRPC_PORT = "gRPC port"
@@ -84,7 +84,8 @@ class Right(NamedTuple):
 
 
 class Only(NamedTuple):
-    """The door refuses everybody but this kind of process, and tokens with the right. Without access control, everybody has the right."""
+    """The listener refuses everybody but this kind of process, and tokens with the right. Without access control, everybody has the
+    right."""
 
     peer: Peer
     or_token: Right | None = None
@@ -94,19 +95,19 @@ Who = Anybody | Token | Only
 
 
 class Row(NamedTuple):
-    """One method. The first fields say who may call it, in the order of ``Listener``."""
+    """One method. The first fields say who may call it, in the order of ``ListenerKind``."""
 
     grpc_port: Who | None
     server_port: Who | None
-    role_door: Who | None
+    role_listener: Who | None
     http: str = ""
     """The HTTP requests that do or show the same, separated by commas (``rostra.gateway.grpc_port.http_counterparts``)."""
     operation: Operation | None = None
     """None: no rate limit applies. A stream counts once, when it is opened."""
 
-    def at(self, listener: Listener) -> Who | None:
+    def at(self, listener: ListenerKind) -> Who | None:
         """None: the listener does not offer the method."""
-        return dict(zip(Listener, (self.grpc_port, self.server_port, self.role_door), strict=True))[listener]
+        return dict(zip(ListenerKind, (self.grpc_port, self.server_port, self.role_listener), strict=True))[listener]
 
 
 def _everywhere(who: Who, http: str = "", operation: Operation | None = None) -> Row:
@@ -210,7 +211,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "GetBarrier": _everywhere(Anybody("it returns only an index of the log"), "GET /v1/status/leader"),
         "ListTopic": Row(None, Token("node:read, service:read"), Token("node:read, service:read"), operation=READ),
         "TrackReplicas": Row(None, SERVER, SERVER),
-        # The role door of a client asks this. It only confirms a node name and key that the caller already knows.
+        # The role listener of a client asks this. It only confirms a node name and key that the caller already knows.
         "CheckMembers": Row(None, Only(Peer.AGENT), Only(Peer.AGENT)),
     },
     "rostra.v1.BatchService": {
@@ -380,6 +381,6 @@ ROWS: Final[Mapping[str, Row]] = {f"/{service}/{method}": row for service, rows 
 """By the path of a method."""
 
 
-def offered(listener: Listener) -> Mapping[str, Who]:
+def offered(listener: ListenerKind) -> Mapping[str, Who]:
     """The methods that a listener offers, by path, and who may call each."""
     return {path: who for path, row in ROWS.items() if (who := row.at(listener)) is not None}

@@ -1,8 +1,8 @@
 """Limits for the lists and maps of a request (docs/reference/limits.md).
 
-An item takes two bytes to send and up to 40 microseconds to convert, so the size of a request does not bound its work. The doors count the
-items where they parse a request: ``rostra.gateway.http.bodies`` and ``rostra.common.rpc.request_lists``. Stored data and the log are never
-counted.
+An item takes two bytes to send and up to 40 microseconds to convert, so the size of a request does not bound its work. The listeners count
+the items where they parse a request: ``rostra.gateway.http.bodies`` and ``rostra.common.rpc.request_lists``. Stored data and the log are
+never counted.
 """
 
 from __future__ import annotations

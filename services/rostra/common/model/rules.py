@@ -1,5 +1,5 @@
-"""The limits for the content of commands. Every door checks them before a command is proposed. If Consul 1.8.7 refuses the same, the error
-has its text.
+"""The limits for the content of commands. Every listener checks them before a command is proposed. If Consul 1.8.7 refuses the same, the
+error has its text.
 
 Consul does not check ports, nor the metadata of nodes that are registered with the catalog. Programs copy labels of other systems there, so
 its limits are far above those for services, and its keys may contain any character.

@@ -43,13 +43,13 @@ def as_streams(serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Any
     return lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(limit), serve)
 
 
-class Listener:
-    """Serves a bound socket until ``close``. ``door`` names the port. A refused connection gets ``refusal``, unless it expects
+class Acceptor:
+    """Serves a bound socket until ``close``. ``port_name`` names the port. A refused connection gets ``refusal``, unless it expects
     TLS, and is closed. While more connections wait than one turn accepts, ``on_wait`` is told for how many seconds they have waited."""
 
     def __init__(
         self,
-        door: str,
+        port_name: str,
         listener: socket.socket,
         connect: Callable[[], asyncio.Protocol],
         *,
@@ -58,14 +58,14 @@ class Listener:
         handshake_timeout_s: float | None = None,
         on_wait: Callable[[float], None] | None = None,
     ) -> None:
-        self._budget = budget_of(door if tls is None else _WITH_TLS[door])
+        self._budget = budget_of(port_name if tls is None else _WITH_TLS[port_name])
         self._listener = listener
         self._connect = connect
         self._refusal = refusal if tls is None else b""
         self._tls = tls
         self._handshake_timeout_s = handshake_timeout_s if tls is not None else None
         self._on_wait = on_wait
-        self._refused = _REFUSED.labels(door)
+        self._refused = _REFUSED.labels(port_name)
         self._beginning: dict[asyncio.Task[None], socket.socket | None] = {}
         """Connections that the protocol does not have yet, each with its socket until the event loop takes that."""
         self._loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Binds the sockets of doors: TCP and UDP ports, and unix sockets with owner and permissions."""
+"""Binds the sockets of listeners: TCP and UDP ports, and unix sockets with owner and permissions."""
 
 from __future__ import annotations
 
@@ -74,31 +74,31 @@ class Ports:
 
     can_share = False
 
-    def port(self, door: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> socket.socket:
+    def port(self, listener: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> socket.socket:
         """As ``bind_port``."""
-        bind = partial(bind_port, door, address, port, kind, reuse_port=reuse_port)
-        return self.open(_socket_name(door, address, port, kind), bind) if port else bind()
+        bind = partial(bind_port, listener, address, port, kind, reuse_port=reuse_port)
+        return self.open(_socket_name(listener, address, port, kind), bind) if port else bind()
 
-    def is_free(self, door: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> bool:
+    def is_free(self, listener: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> bool:
         """Whether ``port`` would succeed now."""
-        return bind_error(address, port, kind, reuse_port=reuse_port) == 0 or self.is_served(_socket_name(door, address, port, kind))
+        return bind_error(address, port, kind, reuse_port=reuse_port) == 0 or self.is_served(_socket_name(listener, address, port, kind))
 
     def implied_port(
-        self, door: str, addresses: Sequence[str], port: int, kind: socket.SocketKind, *, reuse_port: bool = False
+        self, listener: str, addresses: Sequence[str], port: int, kind: socket.SocketKind, *, reuse_port: bool = False
     ) -> socket.socket | None:
         """The socket for IPv6 beside those of ``addresses``, if they imply one. As it is a socket of its own, no IPv4 client appears with
         a mapped address. If it cannot be opened, that is only a warning."""
         if not implies_ipv6(addresses) or not has_ipv6():
             return None
         try:
-            return self.port(door, ALL_IPV6, port, kind, reuse_port=reuse_port)
+            return self.port(listener, ALL_IPV6, port, kind, reuse_port=reuse_port)
         except RostraError as error:
             log.warning("%s; it serves IPv4 only", error)
             return None
 
-    def path(self, door: str, path: str, ownership: Ownership) -> socket.socket:
+    def path(self, listener: str, path: str, ownership: Ownership) -> socket.socket:
         """As ``bind_path``."""
-        return self.open(f"{door} {path}", partial(bind_path, door, path, ownership))
+        return self.open(f"{listener} {path}", partial(bind_path, listener, path, ownership))
 
     def open(self, name: str, bind: Callable[[], socket.socket]) -> socket.socket:
         """The socket with this name, from another process or from ``bind``."""
@@ -120,8 +120,8 @@ class Ports:
 OWN_PORTS: Final = Ports()
 
 
-def _socket_name(door: str, address: str, port: int, kind: socket.SocketKind) -> str:
-    return f"{door} {kind.name} {host_port(address, port)}"
+def _socket_name(listener: str, address: str, port: int, kind: socket.SocketKind) -> str:
+    return f"{listener} {kind.name} {host_port(address, port)}"
 
 
 def has_ipv6() -> bool:
@@ -134,21 +134,21 @@ def has_ipv6() -> bool:
 
 
 def implies_ipv6(addresses: Sequence[str]) -> bool:
-    """Whether a door for clients with these addresses also listens on all IPv6 addresses. As in Consul, ``0.0.0.0`` stands for both
+    """Whether a listener for clients with these addresses also listens on all IPv6 addresses. As in Consul, ``0.0.0.0`` stands for both
     versions, unless the list has IPv6 addresses of its own."""
     return ALL_IPV4 in addresses and not any(":" in address for address in addresses if not address.startswith(UNIX))
 
 
 def bind_port(
-    door: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False, with_ipv4: bool = False
+    listener: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False, with_ipv4: bool = False
 ) -> socket.socket:
     """Binds a TCP or UDP port, and listens if it is TCP. ``with_ipv4``: a socket on ``::`` takes IPv4 too. Raises ``AddressTaken`` or
-    ``Unavailable``, which name ``door``, address and port."""
+    ``Unavailable``, which name ``listener``, address and port."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         made = socket.socket(family, kind)
     except OSError as error:
-        raise refusal(door, host_port(address, port), error) from None
+        raise refusal(listener, host_port(address, port), error) from None
     try:
         if kind is socket.SOCK_STREAM:
             made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -161,7 +161,7 @@ def bind_port(
             made.listen()  # two processes can bind the port at the same time, but only one can listen
     except OSError as error:
         made.close()
-        raise refusal(door, host_port(address, port), error) from None
+        raise refusal(listener, host_port(address, port), error) from None
     made.setblocking(False)
     return made
 
@@ -184,32 +184,32 @@ def bind_error(address: str, port: int, kind: socket.SocketKind, *, reuse_port: 
     return 0
 
 
-def bind_path(door: str, path: str, ownership: Ownership) -> socket.socket:
+def bind_path(listener: str, path: str, ownership: Ownership) -> socket.socket:
     """Binds a unix socket. Clients cannot connect before the owner and permissions are set. Raises the same errors as ``bind_port``."""
-    remove_stale_socket(door, path)
+    remove_stale_socket(listener, path)
     made = socket.socket(socket.AF_UNIX)
     try:
         made.bind(path)
         ownership.apply(path)
     except OSError as error:
         made.close()
-        raise refusal(door, path, error) from None
+        raise refusal(listener, path, error) from None
     made.setblocking(False)
     return made
 
 
-def remove_stale_socket(door: str, path: str) -> None:
+def remove_stale_socket(listener: str, path: str) -> None:
     """Removes the socket of a killed process. Raises ``AddressTaken`` if a living process listens on it, and ``Unavailable`` if the path is
     another kind of file."""
     if len(path.encode()) > PATH_MAX:
-        raise Unavailable(f"{door} {path}: the path of a unix socket has at most {PATH_MAX} bytes")
+        raise Unavailable(f"{listener} {path}: the path of a unix socket has at most {PATH_MAX} bytes")
     try:
         if not stat.S_ISSOCK(os.lstat(path).st_mode):
-            raise Unavailable(f"{door} {path}: the path exists and is not a socket")
+            raise Unavailable(f"{listener} {path}: the path exists and is not a socket")
     except FileNotFoundError:
         return
     except OSError as error:
-        raise refusal(door, path, error) from None
+        raise refusal(listener, path, error) from None
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(1.0)
         try:
@@ -220,7 +220,7 @@ def remove_stale_socket(door: str, path: str) -> None:
             return
         except OSError:
             pass  # a process listens, but its queue is full, or this user may not connect
-    raise AddressTaken(f"{door} {path}: another process listens on it")
+    raise AddressTaken(f"{listener} {path}: another process listens on it")
 
 
 def remove_closed_socket(path: str) -> None:
@@ -229,12 +229,12 @@ def remove_closed_socket(path: str) -> None:
         remove_stale_socket("socket", path)
 
 
-def refusal(door: str, place: str, error: OSError) -> RostraError:
+def refusal(listener: str, place: str, error: OSError) -> RostraError:
     """The error for an address that cannot be bound."""
     reason = os.strerror(error.errno) if error.errno else str(error)
     kind = AddressTaken if error.errno == errno.EADDRINUSE else Unavailable
-    flag = _PORT_FLAGS.get(door) if kind is AddressTaken and "/" not in place else None
-    return kind(f"{door}: cannot listen on {place}: {reason}" + (f" ({flag} selects the port)" if flag else ""))
+    flag = _PORT_FLAGS.get(listener) if kind is AddressTaken and "/" not in place else None
+    return kind(f"{listener}: cannot listen on {place}: {reason}" + (f" ({flag} selects the port)" if flag else ""))
 
 
 def _identifier(what: str, name: str, look_up: Callable[[str], Any]) -> int:

@@ -5,8 +5,8 @@
 ``request_lists``       counts the lists in a request before it is converted
 ``request_fields``      finds the field of a request that an error is about
 ``fields``              reads the descriptor of a field in every version of protobuf
-``wrapping``            parts for other rules in front of the methods of a door
-``health``              ``grpc.health.v1``, which every door serves
+``wrapping``            parts for other rules in front of the methods of a listener
+``health``              ``grpc.health.v1``, which every listener serves
 ``batches``             short calls, several in one message
 ``channels``            channels to other processes
 ``targets``             addresses in gRPC's form

@@ -1,7 +1,7 @@
 """The token that the present task acts for, and the address of its client.
 
-Each call to another process carries both as metadata, and the door there takes them over. Within a process they need no transport. A task
-that sets no token acts for the anonymous one, so what is forgotten grants nothing.
+Each call to another process carries both as metadata, and the listener there takes them over. Within a process they need no transport. A
+task that sets no token acts for the anonymous one, so what is forgotten grants nothing.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from urllib.parse import unquote
 TOKEN: Final[ContextVar[str]] = ContextVar("token", default="")
 """The secret. Empty: the anonymous token."""
 DEFAULT_TOKEN: Final[ContextVar[str]] = ContextVar("default token", default="")
-"""The secret for a call from outside that has none. The public door sets it (``rostra.gateway.grpc_port.default_token``)."""
+"""The secret for a call from outside that has none. The public listener sets it (``rostra.gateway.grpc_port.default_token``)."""
 TOKEN_KEY: Final = "x-consul-token"  # noqa: S105 (the name of the metadata)
 
 CLIENT: Final[ContextVar[str]] = ContextVar("client", default="")
@@ -39,7 +39,7 @@ class LinkMark(NamedTuple):
 
 
 LINK: Final[ContextVar[LinkMark | None]] = ContextVar("link", default=None)
-"""Set by the server port from the caller's certificate. Only a catalog's role door takes it from the metadata ``LINK_KEY``."""
+"""Set by the server port from the caller's certificate. Only a catalog's role listener takes it from the metadata ``LINK_KEY``."""
 LINK_KEY: Final = "x-rostra-link"
 
 

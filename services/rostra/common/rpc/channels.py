@@ -35,7 +35,7 @@ OPTIONS: Final = (
     ("grpc.min_reconnect_backoff_ms", 5000),
     # A connection whose packets are lost is closed after 10 s, and opened again when the network is back. TCP alone doubles its waiting
     # time: measured, it recovered 48 s after a network failure of one minute. gRPC sets TCP_USER_TIMEOUT to the second option; the third
-    # one limits a ping. Doors accept one ping every 5 s.
+    # one limits a ping. Listeners accept one ping every 5 s.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 10_000),
     ("grpc.http2.ping_timeout_ms", 10_000),

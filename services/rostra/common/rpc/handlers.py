@@ -1,4 +1,4 @@
-"""The methods of a role, wrapped with error conversion and metrics. Doors and the in-process channel serve the same table."""
+"""The methods of a role, wrapped with error conversion and metrics. Listeners and the in-process channel serve the same table."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``grpc.health.v1`` (https://github.com/grpc/grpc/blob/master/doc/health-checking.md): the methods of a door, and the call."""
+"""``grpc.health.v1`` (https://github.com/grpc/grpc/blob/master/doc/health-checking.md): the methods of a listener, and the call."""
 
 from __future__ import annotations
 

@@ -22,7 +22,8 @@ PAGE_BYTES: Final = 128 * 1024
 CLIENT_BYTES: Final = 4 << 20
 """The largest message that gRPC clients take by default."""
 RAISED_BYTES: Final = MAX_ANSWER_BYTES
-"""The largest message that a door sends. Lists that version 0.4 sent up to this size keep it, for clients that have raised their limit."""
+"""The largest message that a listener sends. Lists that version 0.4 sent up to this size keep it, for clients that have raised their
+limit."""
 OTHER_FIELDS_BYTES: Final = 1024
 """The room for the other fields of an answer."""
 CHUNK: Final = 16

@@ -204,8 +204,8 @@ def drop_tracebacks(error: BaseException | None) -> None:
 
 
 def was_not_begun(error: aio.AioRpcError) -> bool:
-    """Whether the call has reached no method: there was no connection, or it arrived while the door was closing. gRPC cancels such calls.
-    Those that have begun, and that a door ends when it closes, get ``UNAVAILABLE``."""
+    """Whether the call has reached no method: there was no connection, or it arrived while the listener was closing. gRPC cancels such
+    calls. Those that have begun, and that a listener ends when it closes, get ``UNAVAILABLE``."""
     return error.code() is grpc.StatusCode.CANCELLED or isinstance(error_from_rpc(error), errors.NotConnected)
 
 

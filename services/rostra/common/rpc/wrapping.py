@@ -1,4 +1,4 @@
-"""Parts for rules that a door puts in front of its methods: a handler with other behaviour, and a stream that such a rule can end."""
+"""Parts for rules that a listener puts in front of its methods: a handler with other behaviour, and a stream that such a rule can end."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from rostra.config.admission import Admitted, is_pipe
 from rostra.config.key import Value
 from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
-from rostra.config.roles import SERVER_ROLES, WITHOUT_DOOR
+from rostra.config.roles import SERVER_ROLES, WITHOUT_LISTENER
 from rostra.errors import RostraError
 
 PATH: Final = "node_key_file"
@@ -41,7 +41,7 @@ def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics
         return admitted
     merged.derive("node_id", node_id_of(key, values["node_name"]), PATH)
     merged.given.add("node_id")
-    is_apart = bool(on_tcp(values["upstreams.gossip"])) and (spans_hosts or not WITHOUT_DOOR.issuperset(values["roles"]))
+    is_apart = bool(on_tcp(values["upstreams.gossip"])) and (spans_hosts or not WITHOUT_LISTENER.issuperset(values["roles"]))
     extra: dict[str, Value] = {
         "admission.node_key": key,
         "admission.is_apart": is_apart,

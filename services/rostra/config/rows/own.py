@@ -1,4 +1,4 @@
-"""Rows for settings that only rostra has (roles and their doors, admission), and for the sources of settings."""
+"""Rows for settings that only rostra has (roles and their listeners, admission), and for the sources of settings."""
 
 from __future__ import annotations
 

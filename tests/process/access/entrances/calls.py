@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 from rostra.v1 import batch_pb2, batch_pb2_grpc
 from tests.support.pressure import stretched
 
-HTTP, GRPC_PORT, SERVER_PORT, ROLE_DOOR = "HTTP", "gRPC port", "server port", "role door"
+HTTP, GRPC_PORT, SERVER_PORT, ROLE_LISTENER = "HTTP", "gRPC port", "server port", "role door"
 LIMIT_S: Final = 10.0
 REFUSAL: Final = re.compile(rb"Permission denied|ACL not found|denied by ACLs|denied due to ACLs")
 ERROR: Final = re.compile(rb"\b(errors?|refusal) \{")

@@ -17,7 +17,7 @@ from ....interop.access.agents import GOSSIP_KEY
 from ...tls.pki import Pki
 from ..guarded import AGENT, DNS, ROOT, SETTINGS, Guarded
 from . import records
-from .calls import GRPC_PORT, HTTP, ROLE_DOOR, SERVER_PORT, Caller, Connection, Listener, Outcome, Sample
+from .calls import GRPC_PORT, HTTP, ROLE_LISTENER, SERVER_PORT, Caller, Connection, Listener, Outcome, Sample
 from .methods import EARLIER, HELLO, sample
 
 SOON_S: Final = 30.0
@@ -67,15 +67,15 @@ class Cluster(Guarded):
             https = free_port(node.bound)
             flags = [tls_flag(self.pki, self.certificates[kind], verify_programs=node.is_server), f"-hcl=ports {{ https = {https} }}"]
 
-        def listener(door: str, port: int, role: str = "agent") -> Listener:
+        def listener(listener: str, port: int, role: str = "agent") -> Listener:
             authority = self.pki.ca_file if self.pki else None
-            demands = authority is not None and (node.is_server or door == ROLE_DOOR)
+            demands = authority is not None and (node.is_server or listener == ROLE_LISTENER)
             name = f"{kind}.{self.datacenter}.consul"
-            return Listener(door, node.node, f"{node.bound}:{port}", words, authority, name, demands, role)
+            return Listener(listener, node.node, f"{node.bound}:{port}", words, authority, name, demands, role)
 
-        doors = {role: listener(ROLE_DOOR, free_port(node.bound), role) for role in node.commands}
-        node.commands = {role: [*command, *flags, f"-grpc-addr={doors[role].address}"] for role, command in node.commands.items()}
-        yield from (listener(HTTP, https), listener(GRPC_PORT, node.ports.grpc), *doors.values())
+        listeners = {role: listener(ROLE_LISTENER, free_port(node.bound), role) for role in node.commands}
+        node.commands = {role: [*command, *flags, f"-grpc-addr={listeners[role].address}"] for role, command in node.commands.items()}
+        yield from (listener(HTTP, https), listener(GRPC_PORT, node.ports.grpc), *listeners.values())
         if node.is_server:
             yield listener(SERVER_PORT, node.ports.server)
 
@@ -126,7 +126,7 @@ class Cluster(Guarded):
     @contextmanager
     def socket(self, node: Node, role: str) -> Iterator[Connection]:
         """The socket in the data directory, which is open to the owner of the directory."""
-        listener = Listener(ROLE_DOOR, node.node, f"unix:{node.data}/{role}.sock", self._words_of[node.node])
+        listener = Listener(ROLE_LISTENER, node.node, f"unix:{node.data}/{role}.sock", self._words_of[node.node])
         with closing(Connection(listener, Caller("the owner of the data folder"))) as connection:
             yield connection
 

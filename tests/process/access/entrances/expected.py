@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from .calls import ROLE_DOOR, SERVER_PORT
+from .calls import ROLE_LISTENER, SERVER_PORT
 
 PUBLIC: Final = {
     "GET /": "the list of endpoints, or the console's page",
@@ -78,7 +78,7 @@ caller who knows the ID."""
 
 
 OPEN_WITHOUT_TLS: Final = {
-    ROLE_DOOR: (
+    ROLE_LISTENER: (
         "ConsensusService/",
         "GossipService/",
         "ProcessService/",
@@ -91,7 +91,7 @@ OPEN_WITHOUT_TLS: Final = {
 servers know each other by tickets there."""
 
 OPEN_TO_AGENTS: Final = {
-    ROLE_DOOR: (
+    ROLE_LISTENER: (
         "GossipService/GetStatus",
         "GossipService/ListMembers",
         "GossipService/WatchMembers",

@@ -14,7 +14,7 @@ from tests.support.sizes import sized
 from ...tls.pki import Pki
 from ..guarded import ask
 from . import methods, routes
-from .calls import GRPC_PORT, HTTP, ROLE_DOOR, SERVER_PORT, Caller, Sample
+from .calls import GRPC_PORT, HTTP, ROLE_LISTENER, SERVER_PORT, Caller, Sample
 from .cluster import Cluster
 from .expected import FILTERED, PUBLIC
 from .expiry import outlive_token
@@ -49,7 +49,7 @@ def test_the_management_token_sees_what_is_hidden(cluster: Cluster) -> None:
     sweep(cluster.listeners, [cluster.manager], with_rights, only=only_reads)
 
 
-@pytest.mark.parametrize("kind", [HTTP, GRPC_PORT, SERVER_PORT, ROLE_DOOR])
+@pytest.mark.parametrize("kind", [HTTP, GRPC_PORT, SERVER_PORT, ROLE_LISTENER])
 def test_callers_without_rights_get_nothing_and_change_nothing(cluster: Cluster, kind: str) -> None:
     callers = [Caller("nobody"), cluster.caller("a narrow token", cluster.narrow)]
     if cluster.pki is not None:
@@ -87,6 +87,6 @@ def test_with_rights_the_other_requests_succeed(cluster: Cluster) -> None:
             with_rights,
             only=lambda sample: changes(sample) and sample.name.startswith(BETWEEN_ROLES) and "AgentlessService" not in sample.name,
         )
-    listeners = cluster.at(HTTP, ROLE_DOOR, node=cluster.leader().node)
+    listeners = cluster.at(HTTP, ROLE_LISTENER, node=cluster.leader().node)
     sweep(listeners, [cluster.manager], with_rights, only=lambda sample: changes(sample) and not removes(sample), threads=1)
     sweep(listeners, [cluster.manager], with_rights, only=lambda sample: changes(sample) and removes(sample), threads=1)

@@ -15,7 +15,7 @@ from ....interop.access.agents import GOSSIP_KEY
 from ...tls.pki import Pki
 from ..guarded import REFUSED, ROOT, SETTINGS, UNCHECKED, UNKNOWN, ask, status
 from . import methods, records, routes
-from .calls import GRPC_PORT, HTTP, ROLE_DOOR, SERVER_PORT, Answer, Caller, Connection, Outcome, Sample
+from .calls import GRPC_PORT, HTTP, ROLE_LISTENER, SERVER_PORT, Answer, Caller, Connection, Outcome, Sample
 from .cluster import SOON_S, Cluster, members_at
 from .expected import FILTERED
 from .expiry import streams_of_the_agent
@@ -88,7 +88,7 @@ class TestSecondDatacenter:
     def test_its_servers_are_no_servers_of_the_first(self, one: Cluster, two: Cluster) -> None:
         callers = [Caller("a server of dc2", secret, two.certificates["server"]) for secret in ("", local_manager(two))]
         with one.unchanged():
-            sweep(one.at(SERVER_PORT, ROLE_DOOR, node=one.servers[0].node), callers)
+            sweep(one.at(SERVER_PORT, ROLE_LISTENER, node=one.servers[0].node), callers)
 
     def test_a_local_token_of_the_first_is_not_copied(self, one: Cluster, two: Cluster) -> None:
         local, later = local_manager(one), one.create("")

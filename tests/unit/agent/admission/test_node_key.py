@@ -114,7 +114,7 @@ async def test_the_directory_keeps_its_key_and_refuses_another():
 
 
 async def test_a_role_without_files_exits_with_advice_when_gossip_answers_elsewhere(site):
-    own, door = site.server.keys.directory, f"-gossip=127.0.0.1:{site.port}"  # any port with TLS
+    own, listener = site.server.keys.directory, f"-gossip=127.0.0.1:{site.port}"  # any port with TLS
     by_hand = f'-hcl=tls {{ internal_rpc {{ ca_file = "{own.authority}" cert_file = "{own.certificate}" key_file = "{own.key}" }} }}'
     for flags, words in (
         ([*BEGINS, "-roles=catalog"], "-node-key-file"),
@@ -122,7 +122,7 @@ async def test_a_role_without_files_exits_with_advice_when_gossip_answers_elsewh
         (["-server", by_hand, "-hcl=auto_encrypt { allow_tls = true }", "-roles=catalog"], "with auto_encrypt"),
     ):
         with pytest.raises(RostraError, match=f"has another data directory.*{words}"):
-            await enter(loaded(door, *flags))
+            await enter(loaded(listener, *flags))
 
 
 @pytest.mark.ci

@@ -6,7 +6,7 @@ from grpc import aio
 from rostra.agent.compose.gossip import pool_configs
 from rostra.agent.layout.wrong_flags import WrongFlag
 from rostra.common.listener.addressee import Addressee, Recipient
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import is_serving
@@ -29,14 +29,14 @@ def clusters():
 @pytest.fixture
 async def wiring(clusters):
     address = f"127.0.0.1:{free_port()}"
-    door = Door("port", [address], Handlers(), {}, recipient=Recipient(NODE, ("catalog",), cluster=lambda: clusters["catalog"]))
+    listener = GrpcListener("port", [address], Handlers(), {}, recipient=Recipient(NODE, ("catalog",), cluster=lambda: clusters["catalog"]))
     wiring = context_for(load(["-gossip=127.0.0.1:1", f"-catalog={address}"], {}, role="dns"), NODE).wiring
     wiring.follow_cluster(lambda: clusters["caller"])
-    await door.start()
+    await listener.start()
     await wiring.channel("catalog").channel_ready()
     yield wiring
     await wiring.close()
-    await door.stop()
+    await listener.stop()
     troubles.forget_all()
 
 

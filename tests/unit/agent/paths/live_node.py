@@ -108,9 +108,9 @@ class LiveNode:
             await part.start()
             stack.push_async_callback(part.stop)
             await stack.enter_async_context(running(part))
-        for door in built.doors:
-            await door.start()
-            stack.push_async_callback(door.stop)
+        for listener in built.listeners:
+            await listener.start()
+            stack.push_async_callback(listener.stop)
         built.control.node.own.started.set()
         self.hub = built.views and built.views.hub
 
@@ -137,7 +137,7 @@ class LiveNode:
 
 @asynccontextmanager
 async def live_node(layout, monkeypatch):
-    patches = {"hints.RETRY_S": 0.01, "hints.HANDSHAKE_S": 30.0, "net.port_budgets.BUDGETS": {}, "listener.doors.STOP_GRACE_S": 0}
+    patches = {"hints.RETRY_S": 0.01, "hints.HANDSHAKE_S": 30.0, "net.port_budgets.BUDGETS": {}, "listener.grpc_listener.STOP_GRACE_S": 0}
     for name, value in patches.items():
         monkeypatch.setattr(f"rostra.common.{name}", value)
     async with AsyncExitStack() as stack:

@@ -42,7 +42,7 @@ def slices_never_end(monkeypatch):
 async def connection_to(agent):
     """Yields a function that returns the whole response without its date, and the list of the responses that came at once."""
     reader, writer = await agent._gateway.connect()
-    at_once, short = agent._gateway.door.memo._at_once, []
+    at_once, short = agent._gateway.listener.memo._at_once, []
     respond = at_once.response
     at_once.response = lambda *arguments: (response := respond(*arguments)) and (short.append(response) or response)
 
@@ -63,8 +63,8 @@ async def connection_to(agent):
 async def test_both_ways_give_the_same_bytes(tmp_path, seed):
     rng = random.Random(seed)
     async with site_with(tmp_path, seed, 12) as site, site.agent("server") as quick, site.agent("server") as slow:
-        slow._gateway.door.memo._at_once.decide = lambda *_: None
-        slow._gateway.door.plain_reads.begin = lambda *_: False
+        slow._gateway.listener.memo._at_once.decide = lambda *_: None
+        slow._gateway.listener.plain_reads.begin = lambda *_: False
         store = site.catalog.driver.state.store
         services, nodes = ["WEB", "none", *store.name_uses], ["none", *(node.name for node in store.nodes)]
         routes = [("kv", KEYS, OF_KEYS)] * 3 + [(each, nodes, OF_NAMES) for each in ("catalog/node", "health/node")]
@@ -144,6 +144,6 @@ async def test_a_new_rate_limit_applies_to_reads_that_took_the_fast_path(tmp_pat
         request = "/v1/kv/app/B", SENDERS[0]
         for _ in range(3):
             await ask(*request)
-        agent._gateway.door.rates.configure(limits)
+        agent._gateway.listener.rates.configure(limits)
         assert [(await ask(*request))[9:12] for _ in range(2)] == [b"200", status]
         assert len(short) == fast_reads

@@ -16,7 +16,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames, SecureConnector
 from rostra.agent.tls.credentials import server_credentials
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
 from rostra.config.settings import Tls
@@ -30,14 +30,14 @@ PLAIN = Tls(https=NOTHING, grpc=NOTHING, internal_rpc=NOTHING)
 
 
 class Server:
-    """A door with nothing but health behind it, on a free port."""
+    """A listener with nothing but health behind it, on a free port."""
 
     def __init__(self, settings: Tls) -> None:
         self.certificates = ProcessCertificates(settings)
         own = self.certificates.internal_rpc
         credentials = None if own is None else server_credentials(own, ask_clients=own.settings.verify_incoming)
         self.address = f"127.0.0.1:{free_port()}"
-        self.door = Door("server port", [self.address], Handlers(), {}, credentials)
+        self.listener = GrpcListener("server port", [self.address], Handlers(), {}, credentials)
 
 
 Serve = Callable[[Tls], Any]
@@ -49,13 +49,13 @@ async def serve() -> AsyncIterator[Serve]:
 
     async def start(settings: Tls) -> Server:
         server = Server(settings)
-        await server.door.start()
+        await server.listener.start()
         started.append(server)
         return server
 
     yield start
     for server in started:
-        await server.door.stop()
+        await server.listener.stop()
 
 
 def agent(settings: Tls) -> SecureConnector:
@@ -148,7 +148,7 @@ async def test_a_client_cannot_pose_as_a_server_where_names_are_checked(pki: Pki
     checking = only("internal_rpc", pki.settings(verify_server_hostname=True))
     assert not await try_out(agent(checking), server.address)
     connector = agent(checking)
-    async with connector.connect_to_role_door(server.address) as channel:
+    async with connector.connect_to_role_listener(server.address) as channel:
         assert await is_let_in(channel, connector), "a role door may be a client's"
     await connector.close()
 
@@ -220,13 +220,13 @@ async def test_a_unix_socket_needs_no_certificate(pki: Pki) -> None:
     certificates = ProcessCertificates(only("internal_rpc", pki.settings()))
     assert certificates.internal_rpc is not None
     address = f"unix:{pki.directory}/door.sock"
-    door = Door("role door", [address], Handlers(), {}, server_credentials(certificates.internal_rpc, ask_clients=True))
-    await door.start()
+    listener = GrpcListener("role door", [address], Handlers(), {}, server_credentials(certificates.internal_rpc, ask_clients=True))
+    await listener.start()
     async with SecureConnector(certificates, NAMES).connect(address) as channel:
         await until(lambda: is_let_in(channel))
     async with connect(address) as channel:
         await until(lambda: is_let_in(channel))
-    await door.stop()
+    await listener.stop()
 
 
 def reasons(caplog: pytest.LogCaptureFixture) -> list[str]:

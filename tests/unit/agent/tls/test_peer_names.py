@@ -14,7 +14,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.credentials import server_credentials
 from rostra.agent.tls.material import utc_now
 from rostra.agent.tls.peer_names import PeerNames
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.listener.who_may_call import Peer
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
@@ -57,14 +57,14 @@ class Node:
         assert self.certificates.internal_rpc is not None
         address = f"127.61.0.1:{Ports.free('127.61.0.1').server}"
         handlers = Handlers({"/test.Who/Am": grpc.unary_unary_rpc_method_handler(judge)})
-        door = Door("door", [address], handlers, {}, server_credentials(self.certificates.internal_rpc, ask_clients=True))
-        await door.start()
+        listener = GrpcListener("door", [address], handlers, {}, server_credentials(self.certificates.internal_rpc, ask_clients=True))
+        await listener.start()
         try:
             shown = grpc.ssl_channel_credentials(AUTHORITY.certificate, caller.key, caller.certificate)
             async with connect(address, shown, "client.dc1.consul") as channel:
                 return str((await channel.unary_unary("/test.Who/Am")(b"", timeout=20)).decode())
         finally:
-            await door.stop()
+            await listener.stop()
 
 
 @pytest.mark.ci

@@ -1,4 +1,4 @@
-"""What every door refuses, in Consul's words where Consul refuses it too."""
+"""What every listener refuses, in Consul's words where Consul refuses it too."""
 
 from __future__ import annotations
 

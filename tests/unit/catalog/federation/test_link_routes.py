@@ -41,7 +41,7 @@ class Linked:
         self.provider, reader = both.east[0], both.west[0]
         self.router = reader.role.datacenters
         self.link = self.new_link("first")
-        channel = InProcessChannel(reader.door)
+        channel = InProcessChannel(reader.listener)
         upstreams = FixedUpstreams([Upstream(reader.address, channel)])
         self.home = Hub(upstreams, reader.identity, down_policy=DownPolicy.ALLOW)
         self.views = DatacenterViews(
@@ -54,7 +54,7 @@ class Linked:
         return SimpleNamespace(name="east", id=link_id, datacenter="east", servers=(self.provider.address,), **session)
 
     async def update(self) -> None:
-        self.router.take_links([self.link], lambda link, address: InProcessChannel(self.provider.door))
+        self.router.take_links([self.link], lambda link, address: InProcessChannel(self.provider.listener))
         await asyncio.sleep(10)
 
     async def read(self, consistency=Consistency.DEFAULT):
@@ -172,7 +172,7 @@ async def test_a_malformed_response_stops_neither_the_server_nor_the_agent(corru
     async with linked() as west:
         west.router._keep_routes(())  # the WAN route would get the same responses
         await asyncio.sleep(70)
-        methods, is_corrupt = west.provider.door.methods, True
+        methods, is_corrupt = west.provider.listener.methods, True
         watch = behaviour_of(methods[WATCH])
 
         async def corrupted(requests, context):
@@ -199,7 +199,7 @@ async def test_the_error_of_a_provider_is_shortened_and_printable() -> None:
         async def failing(requests, context):
             yield await refuse(WATCH, NoLeader("first\n\x1b[2J" + "x" * 700), context)
 
-        methods = west.provider.door.methods
+        methods = west.provider.listener.methods
         methods[WATCH] = with_behaviour(methods[WATCH], None, failing)
         west.link.generation += 1
         await west.update()

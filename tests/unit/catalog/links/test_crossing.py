@@ -16,12 +16,12 @@ from grpc import aio
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
-from rostra.agent.doors.link_calls import taking_marks
+from rostra.agent.listeners.link_calls import taking_marks
 from rostra.catalog.links import watch_filter
 from rostra.catalog.links.channel import LinkChannel
 from rostra.catalog.links.incoming import IncomingCalls
-from rostra.common.listener.doors import Door
 from rostra.common.listener.forward import SERVICES
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.listener.link_rules import FIELDS, LINK_METHODS, LINK_TOPICS
 from rostra.common.model.access import AccessKind, AdmitNode, Link, Membership, NodeIdentity, Policy, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.admission import LINK_DATACENTER, node_accessor
@@ -67,7 +67,7 @@ class Linked:
         self.channel = LinkChannel(self.raw, MEMBER, reader.role.access, reader.role._parts.token_watches)
         methods = taking_marks(provider.role.link_methods(provider.handlers, MAX_CALLS), self._record_metadata).methods
         recording = Handlers({path: self._recording(handler) for path, handler in methods.items()})
-        self.door = Door("provider", [address], Handlers(), {}, marked=lambda: recording)
+        self.listener = GrpcListener("provider", [address], Handlers(), {}, marked=lambda: recording)
 
     def _record_metadata(self, context: Any) -> bool:
         self.arrived += repr(context.invocation_metadata()).encode()
@@ -103,8 +103,8 @@ async def linked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
         await provider.role.writes.write(AdmitNode(record, "", 0))
         await provider.role.writes.write(Registration(Node("n1", "10.0.0.1"), service=Service("billing", "billing")))
         linked = Linked(reader, provider, f"unix:{tmp_path}/door")
-        await linked.door.start()
-        stack.push_async_callback(linked.door.stop)
+        await linked.listener.start()
+        stack.push_async_callback(linked.listener.stop)
         stack.push_async_callback(provider.until, lambda: open_calls() is None)
         stack.push_async_callback(linked.channel.close)
         yield linked

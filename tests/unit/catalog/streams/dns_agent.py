@@ -40,7 +40,7 @@ class Agent:
 
     def __init__(self, both: Datacenters, place: str) -> None:
         self.server = both.west[0] if place == "other datacenter" else both.east[0]
-        self.upstreams = [Upstream(self.server.address, InProcessChannel(self.server.door))]
+        self.upstreams = [Upstream(self.server.address, InProcessChannel(self.server.listener))]
         upstreams = FixedUpstreams(self.upstreams)
         upstreams.candidates = lambda: self.upstreams
         self.hub = Hub(

@@ -1,6 +1,6 @@
 """A program that expires every timer while a gRPC server stops, once at each event loop iteration around the final ``stop``.
 
-Usage: ``stop_race.py door|application SOCKET``. It runs in its own process, because the failure is a SIGSEGV."""
+Usage: ``stop_race.py listener|application SOCKET``. It runs in its own process, because the failure is a SIGSEGV."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import grpc
 from grpc import aio
 
 from rostra.client.serving import grpc as serving
-from rostra.common.listener import doors
+from rostra.common.listener import grpc_listener
 from rostra.common.rpc.handlers import Handlers
 
 GRACE_PERIODS: set[float | None] = set()
@@ -50,9 +50,9 @@ async def race(owner: str, address: str, iterations: int) -> None:
         await asyncio.Event().wait()
 
     handlers = Handlers({"/test/Hang": grpc.unary_stream_rpc_method_handler(hang)})
-    door = doors.Door("door", [address], handlers, {})
-    await door.start()
-    server: Any = door._servers[0]
+    listener = grpc_listener.GrpcListener("door", [address], handlers, {})
+    await listener.start()
+    server: Any = listener._servers[0]
     real_stop = server.stop
 
     async def stop(grace: float | None) -> None:
@@ -72,7 +72,7 @@ async def race(owner: str, address: str, iterations: int) -> None:
         call = channel.unary_stream("/test/Hang")(b"", wait_for_ready=True)
         await called.wait()
         if owner == "door":
-            await door.stop()
+            await listener.stop()
         else:
             with patch.object(serving, "Presence"), patch.object(serving, "Hold") as hold:
                 await serving.registered(server, "web").__aenter__()
@@ -85,7 +85,7 @@ async def race(owner: str, address: str, iterations: int) -> None:
 
 
 if __name__ == "__main__":
-    with asyncio.Runner(loop_factory=Loop) as runner, patch.object(doors, "STOP_GRACE_S", 0.0):
+    with asyncio.Runner(loop_factory=Loop) as runner, patch.object(grpc_listener, "STOP_GRACE_S", 0.0):
         for count in range(4):
             runner.run(race(sys.argv[1], f"unix:{sys.argv[2]}{count}", count))
     # The crash also depends on gRPC's threads. Its cause does not.

@@ -6,8 +6,8 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from rostra.common.listener.doors import Door
 from rostra.common.listener.forward import forward
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.listener.rated_methods import is_client_stream, with_rates
 from rostra.common.listener.rates import Rates
 from rostra.common.rpc.caller import CLIENT_KEY, client_addresses
@@ -33,10 +33,10 @@ async def test_a_stream_keeps_the_client_that_an_agent_has_named(tmp_path, clien
     handlers.add(catalog_stream_pb2_grpc.add_CatalogStreamServiceServicer_to_server, catalog)
     async with AsyncExitStack() as stack:
         for number in range(forwarders + 1):
-            door = Door("door", [f"unix:{tmp_path}/{number}"], with_rates(handlers, Rates(), for_clients=False), {})
-            await door.start()
-            stack.push_async_callback(door.stop)
-            channel = await stack.enter_async_context(connect(door.addresses[0]))
+            listener = GrpcListener("door", [f"unix:{tmp_path}/{number}"], with_rates(handlers, Rates(), for_clients=False), {})
+            await listener.start()
+            stack.push_async_callback(listener.stop)
+            channel = await stack.enter_async_context(connect(listener.addresses[0]))
             handlers = forward(["CatalogStreamService"], channel)
         stub = catalog_stream_pb2_grpc.CatalogStreamServiceStub(channel)
         metadata = [(CLIENT_KEY, client)] if client else []

@@ -1,4 +1,4 @@
-"""The check in front of the methods of a door, over a real connection."""
+"""The check in front of the methods of a listener, over a real connection."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from prometheus_client import REGISTRY
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.listener import gate
-from rostra.common.listener.doors import Door
 from rostra.common.listener.gate import Judges, Standing, guarded
-from rostra.common.listener.who_may_call import ROWS, Listener, Only, Peer, Right, offered
+from rostra.common.listener.grpc_listener import GrpcListener
+from rostra.common.listener.who_may_call import ROWS, ListenerKind, Only, Peer, Right, offered
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
@@ -71,15 +71,15 @@ class World:
             raise PermissionDenied("Permission denied")
 
     @asynccontextmanager
-    async def door(self, listener: Listener) -> AsyncIterator[aio.Channel]:
+    async def listener(self, listener: ListenerKind) -> AsyncIterator[aio.Channel]:
         address = f"127.61.0.1:{Ports.free('127.61.0.1').server}"
-        door = Door("door", [address], guarded(self.handlers, listener, Judges(self.judge, self, self.for_tokens)), {})
-        await door.start()
+        port_name = GrpcListener("door", [address], guarded(self.handlers, listener, Judges(self.judge, self, self.for_tokens)), {})
+        await port_name.start()
         try:
             async with connect(address) as channel:
                 yield channel
         finally:
-            await door.stop()
+            await port_name.stop()
 
 
 async def outcome(channel: aio.Channel, path: str) -> str:
@@ -101,7 +101,7 @@ async def test_a_stream_ends_when_its_token_has_lost_the_right() -> None:
 
     path = "/rostra.v1.GossipService/WatchMembers"
     world.handlers.methods[path] = grpc.unary_stream_rpc_method_handler(watch, *READ_WRITE)
-    async with world.door(Listener.SERVER_PORT) as channel:
+    async with world.listener(ListenerKind.SERVER_PORT) as channel:
         call = channel.unary_stream(path, *READ_WRITE[::-1])(BytesValue(value=b"echo"))
         assert (await call.read()).value == b"echo"
         with pytest.raises(aio.AioRpcError, match="PERMISSION_DENIED"):
@@ -109,10 +109,10 @@ async def test_a_stream_ends_when_its_token_has_lost_the_right() -> None:
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("listener", Listener)
-async def test_a_stranger_reaches_only_what_the_table_leaves_to_the_service(listener: Listener) -> None:
+@pytest.mark.parametrize("listener", ListenerKind)
+async def test_a_stranger_reaches_only_what_the_table_leaves_to_the_service(listener: ListenerKind) -> None:
     world, rows = World(), offered(listener)
-    async with world.door(listener) as channel:
+    async with world.listener(listener) as channel:
         for path in world.handlers.methods:
             world.reached.clear()
             expected = "UNIMPLEMENTED" if path not in rows else "PERMISSION_DENIED" if isinstance(rows[path], Only) else "echo"
@@ -120,26 +120,26 @@ async def test_a_stranger_reaches_only_what_the_table_leaves_to_the_service(list
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("listener", Listener)
-async def test_a_server_reaches_all_that_has_a_row_and_nothing_else(listener: Listener) -> None:
+@pytest.mark.parametrize("listener", ListenerKind)
+async def test_a_server_reaches_all_that_has_a_row_and_nothing_else(listener: ListenerKind) -> None:
     world = World()
     world.standing = Standing.YES
-    async with world.door(listener) as channel:
+    async with world.listener(listener) as channel:
         for path in world.handlers.methods:
             assert await outcome(channel, path) == ("echo" if path in offered(listener) else "UNIMPLEMENTED"), path
 
 
-def test_a_door_without_judges_does_not_offer_what_it_would_have_to_judge() -> None:
-    shown = guarded(World().handlers, Listener.SERVER_PORT).methods
+def test_a_listener_without_judges_does_not_offer_what_it_would_have_to_judge() -> None:
+    shown = guarded(World().handlers, ListenerKind.SERVER_PORT).methods
     assert "/rostra.v1.ConsensusService/GetStatus" in shown
     assert not {PROPOSE, CHANGE} & shown.keys()
 
 
 async def test_a_token_opens_only_the_methods_of_its_right() -> None:
     world = World()
-    async with world.door(Listener.ROLE_DOOR) as channel:
+    async with world.listener(ListenerKind.ROLE_DOOR) as channel:
         with acting_for("keys"):
-            opened = [path for path, who in offered(Listener.ROLE_DOOR).items() if isinstance(who, Only)]
+            opened = [path for path, who in offered(ListenerKind.ROLE_DOOR).items() if isinstance(who, Only)]
             assert [path for path in opened if await outcome(channel, path) == "echo"] == [LIST_KEYS]
 
 
@@ -149,7 +149,7 @@ async def test_the_call_of_a_token_goes_to_the_method_for_tokens_and_without_acc
 
     world = World()
     world.for_tokens.methods[CHANGE] = grpc.unary_unary_rpc_method_handler(by_catalog)
-    async with world.door(Listener.SERVER_PORT) as channel:
+    async with world.listener(ListenerKind.SERVER_PORT) as channel:
         assert await outcome(channel, CHANGE) == "catalog"
         world.is_on = False
         assert await outcome(channel, CHANGE) == "echo"
@@ -160,7 +160,7 @@ async def test_a_stream_that_was_admitted_for_now_ends_when_proof_is_demanded(mo
     monkeypatch.setattr(gate, "RECHECK_S", 0.0)
     world = World()
     world.standing = Standing.FOR_NOW
-    async with world.door(Listener.SERVER_PORT) as channel:
+    async with world.listener(ListenerKind.SERVER_PORT) as channel:
         call = channel.stream_stream(PROPOSE, *READ_WRITE[::-1])()
         await call.write(BytesValue(value=b"during"))
         assert (await call.read()).value == b"during"
@@ -175,7 +175,7 @@ async def test_a_stream_that_was_admitted_for_now_ends_when_proof_is_demanded(mo
 async def test_each_refusal_is_counted_and_a_host_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     labels = {"door": "server port", "service": "rostra.v1.ConsensusService", "method": "Propose"}
     before = REGISTRY.get_sample_value("rostra_door_refused_total", labels) or 0
-    async with World().door(Listener.SERVER_PORT) as channel:
+    async with World().listener(ListenerKind.SERVER_PORT) as channel:
         with caplog.at_level(logging.WARNING, "rostra.rpc"):
             for _ in range(20):
                 await outcome(channel, PROPOSE)

@@ -9,7 +9,7 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.common.listener.doors import Door, PortLimits
+from rostra.common.listener.grpc_listener import GrpcListener, PortLimits
 from rostra.common.listener.intake import WINDOW_BYTES
 from rostra.common.rpc.caller import TOKEN_KEY
 from rostra.common.rpc.handlers import SMALL_REQUEST_BYTES, Handlers
@@ -71,10 +71,10 @@ async def port(timeout_s):
         "/t.T/Watch": grpc.unary_stream_rpc_method_handler(watch),
         "/t.T/Exchange": grpc.stream_stream_rpc_method_handler(exchange),
     }
-    door = Door("port", [address], Handlers(methods), {}, limits=PortLimits("grpc", timeout_s, senders))
+    listener = GrpcListener("port", [address], Handlers(methods), {}, limits=PortLimits("grpc", timeout_s, senders))
     async with AsyncExitStack() as stack:
-        await door.start()
-        stack.push_async_callback(door.stop)
+        await listener.start()
+        stack.push_async_callback(listener.stop)
         channel = await stack.enter_async_context(aio.insecure_channel(address))
 
         def call(request, token=""):

@@ -83,7 +83,7 @@ def test_each_method_of_the_catalog_counts_or_is_free_on_purpose() -> None:
         *("Watch", "GetBarrier", "ResolveAclToken", "ListDatacenters", "ListNodeCoordinates"),  # agents need them for DNS and their views
         *("WatchAclRecords", "GetAclReplication"),  # between datacenters
         "TrackReplicas",  # a refused heartbeat would cause a write
-        "CheckMembers",  # a door needs it to serve anybody
+        "CheckMembers",  # a listener needs it to serve anybody
         *("FetchMaintenanceOrders", "ReportMaintenance"),  # follow an order, which was counted
     }
 

@@ -14,13 +14,13 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.common.listener import doors
+from rostra.common.listener import grpc_listener
 from rostra.common.rpc.handlers import Handlers
 from tests.support.waiting import until
 
 
 class Stubborn:
-    """A door with one running call, whose handler ignores cancellation."""
+    """A listener with one running call, whose handler ignores cancellation."""
 
     def __init__(self, socket: Path, kind: str) -> None:
         self.socket = socket
@@ -28,7 +28,7 @@ class Stubborn:
         self.handler: asyncio.Task[Any] | None = None
         self.call: Any = None
         method = getattr(grpc, f"{kind}_rpc_method_handler")(self._respond)
-        self.door = doors.Door("door", [f"unix:{socket}"], Handlers({"/test/Hang": method}), {})
+        self.listener = grpc_listener.GrpcListener("door", [f"unix:{socket}"], Handlers({"/test/Hang": method}), {})
 
     async def _respond(self, request: bytes, context: Any) -> bytes:
         self.handler = asyncio.current_task()
@@ -40,11 +40,11 @@ class Stubborn:
 
 @pytest.fixture(params=["unary_unary", "unary_stream"])
 async def stubborn(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Stubborn]:
-    monkeypatch.setattr(doors, "FINISH_S", 0.0)
-    monkeypatch.setattr(doors, "STOP_GRACE_S", 0.0)
+    monkeypatch.setattr(grpc_listener, "FINISH_S", 0.0)
+    monkeypatch.setattr(grpc_listener, "STOP_GRACE_S", 0.0)
     server = Stubborn(tmp_path / "s", request.param)
-    await server.door.start()
-    async with aio.insecure_channel(server.door.addresses[0]) as channel:
+    await server.listener.start()
+    async with aio.insecure_channel(server.listener.addresses[0]) as channel:
         server.call = getattr(channel, request.param)("/test/Hang")(b"")
         await until(lambda: server.handler is not None)
         yield server
@@ -63,19 +63,19 @@ def test_a_grace_period_that_expires_during_the_final_stop_does_not_crash(owner:
 
 @pytest.mark.parametrize("callers", [1, 3])
 async def test_a_handler_that_ignores_cancellation_does_not_block_the_stop(stubborn: Stubborn, callers: int) -> None:
-    await asyncio.gather(*(stubborn.door.stop() for _ in range(callers)))
+    await asyncio.gather(*(stubborn.listener.stop() for _ in range(callers)))
     assert await stubborn.call.code() == grpc.StatusCode.UNAVAILABLE
     assert not stubborn.socket.exists()
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("iterations", range(1, 12))
-async def test_a_cancelled_stop_closes_the_door_and_can_be_repeated(stubborn: Stubborn, iterations: int) -> None:
-    stopping = asyncio.create_task(stubborn.door.stop())
+async def test_a_cancelled_stop_closes_the_listener_and_can_be_repeated(stubborn: Stubborn, iterations: int) -> None:
+    stopping = asyncio.create_task(stubborn.listener.stop())
     for _ in range(iterations):
         await asyncio.sleep(0)
     while stopping.cancel():
         await asyncio.wait([stopping], timeout=0)
     assert await stubborn.call.code() == grpc.StatusCode.UNAVAILABLE
     await until(lambda: not stubborn.socket.exists())  # a cancelled stop does not wait for the thread that closes the listener
-    await stubborn.door.stop()
+    await stubborn.listener.stop()

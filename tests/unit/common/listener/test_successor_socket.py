@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from grpc import aio
 
-from rostra.common.listener import doors
+from rostra.common.listener import grpc_listener
 from rostra.common.rpc.handlers import Handlers
 from rostra.v1 import agent_pb2, agent_pb2_grpc
 from tests.support.waiting import until
@@ -28,15 +28,15 @@ class SlowAgent(agent_pb2_grpc.AgentServiceServicer):
 
 
 async def test_a_socket_that_is_bound_while_the_last_call_finishes_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(doors, "FINISH_S", 600.0)
+    monkeypatch.setattr(grpc_listener, "FINISH_S", 600.0)
     path, agent, handlers = tmp_path / "s", SlowAgent(), Handlers()
     handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, agent)
-    door = doors.Door("test", [f"unix:{path}"], handlers, {})
-    await door.start()
+    listener = grpc_listener.GrpcListener("test", [f"unix:{path}"], handlers, {})
+    await listener.start()
     async with aio.insecure_channel(f"unix:{path}") as channel:
         call = agent_pb2_grpc.AgentServiceStub(channel).GetHost(agent_pb2.GetHostRequest())
         await agent.called.wait()
-        stopping = asyncio.create_task(door.stop())
+        stopping = asyncio.create_task(listener.stop())
         await until(lambda: not path.exists())
         with socket.create_server(str(path), family=socket.AF_UNIX):
             agent.released.set()

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from rostra.common.net.accepting import AT_ONCE, Listener
+from rostra.common.net.accepting import AT_ONCE, Acceptor
 from tests.support.waiting import until
 
 
@@ -24,7 +24,7 @@ async def reported_waits(family, address, clients):
         bound = stack.enter_context(socket.socket(family))
         bound.setblocking(False)
         bound.bind(address)
-        stack.callback(Listener("http", bound, Closing, on_wait=waits.append).close)
+        stack.callback(Acceptor("http", bound, Closing, on_wait=waits.append).close)
         for _ in range(clients):
             client = stack.enter_context(socket.socket(family))
             client.connect(bound.getsockname())

@@ -1,4 +1,4 @@
-"""``0.0.0.0`` at a door for clients includes IPv6, but never depends on it."""
+"""``0.0.0.0`` at a listener for clients includes IPv6, but never depends on it."""
 
 from __future__ import annotations
 

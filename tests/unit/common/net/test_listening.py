@@ -1,4 +1,4 @@
-"""Sockets that doors listen on."""
+"""Sockets that listeners listen on."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from rostra.common.listener import doors
-from rostra.common.listener.doors import Door
+from rostra.common.listener import grpc_listener
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.net.listening import Ownership, bind_path, bind_port
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.taken_ports import TakenPorts
@@ -46,29 +46,29 @@ async def test_a_grpc_port_that_nobody_asked_for_may_be_taken(tmp_path: Path) ->
     with bind_port("other", "127.0.0.1", 0, socket.SOCK_STREAM) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
         with pytest.raises(AddressTaken, match=f"gRPC port: cannot listen on {address}: Address already in use"):
-            await Door("gRPC port", [address], Handlers(), {}).start()
-        door = Door("gRPC port", [address, f"unix:{tmp_path}/a.sock"], Handlers(), {}, if_taken=TakenPorts())
-        await door.start()
+            await GrpcListener("gRPC port", [address], Handlers(), {}).start()
+        listener = GrpcListener("gRPC port", [address, f"unix:{tmp_path}/a.sock"], Handlers(), {}, if_taken=TakenPorts())
+        await listener.start()
         assert (tmp_path / "a.sock").stat().st_mode & 0o777 == 0o600
-        second = Door("gRPC port", [f"unix:{tmp_path}/a.sock"], Handlers(), {}, if_taken=TakenPorts())
+        second = GrpcListener("gRPC port", [f"unix:{tmp_path}/a.sock"], Handlers(), {}, if_taken=TakenPorts())
         with pytest.raises(AddressTaken):
             await second.start()
         await second.stop()
         assert (tmp_path / "a.sock").exists()
-        await door.stop()
+        await listener.stop()
         assert not (tmp_path / "a.sock").exists()
 
 
 async def test_a_grpc_port_may_be_taken_in_the_last_moment(monkeypatch: pytest.MonkeyPatch) -> None:
-    port, look, taken = free_port(), doors._refuse_taken_port, list[socket.socket]()
+    port, look, taken = free_port(), grpc_listener._refuse_taken_port, list[socket.socket]()
 
-    def look_too_early(door: str, address: str) -> None:
-        look(door, address)
+    def look_too_early(listener: str, address: str) -> None:
+        look(listener, address)
         taken.append(bind_port("other", "127.0.0.1", port, socket.SOCK_STREAM))
         taken[0].listen()
 
-    monkeypatch.setattr(doors, "_refuse_taken_port", look_too_early)
-    door = Door("gRPC port", [f"127.0.0.1:{port}"], Handlers(), {}, if_taken=TakenPorts())
-    await door.start()
-    await door.stop()
+    monkeypatch.setattr(grpc_listener, "_refuse_taken_port", look_too_early)
+    listener = GrpcListener("gRPC port", [f"127.0.0.1:{port}"], Handlers(), {}, if_taken=TakenPorts())
+    await listener.start()
+    await listener.stop()
     taken[0].close()

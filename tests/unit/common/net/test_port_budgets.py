@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.common.listener.doors import Door, PortLimits
+from rostra.common.listener.grpc_listener import GrpcListener, PortLimits
 from rostra.common.net import port_budgets
 from rostra.common.net.port_budgets import budget_of
 from rostra.common.rpc.handlers import Handlers
@@ -53,9 +53,9 @@ def test_a_flood_leaves_room_for_raft_and_other_ports_and_frees_its_share(limit_
 @pytest.mark.parametrize("unlimited", [-1, 2**63 - 1], ids=["Linux", "macOS"])
 async def test_a_grpc_port_opens_with_unlimited_files(limit_files, unlimited):
     limit_files(unlimited)
-    door = Door("port", [f"127.0.0.1:{free_port()}"], Handlers(), {}, limits=PortLimits("grpc", 5.0, None))
-    await door.start()
-    await door.stop()
+    listener = GrpcListener("port", [f"127.0.0.1:{free_port()}"], Handlers(), {}, limits=PortLimits("grpc", 5.0, None))
+    await listener.start()
+    await listener.stop()
     assert sum(budget_of("grpc").reserved.values()) > 1_000_000
 
 

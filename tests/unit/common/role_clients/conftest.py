@@ -13,7 +13,7 @@ from grpc import aio
 
 from rostra.agent.process import Role
 from rostra.catalog.role import CatalogRole, CatalogSettings
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.catalog import Node
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import consul_service, tagged_addresses
@@ -126,11 +126,11 @@ async def world(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
     address = f"unix:{tmp_path}/door.sock"
     channel = connect(address) if over_socket else InProcessChannel(handlers, verify=True)
     world = World(channel, handlers)
-    door = Door("test door", [address], handlers, {})
+    listener = GrpcListener("test door", [address], handlers, {})
     for role in world.roles:
         await role.start()
     if over_socket:
-        await door.start()
+        await listener.start()
     tasks = [asyncio.create_task(run) for run in world.runs()]
     await world.settled()
     yield world
@@ -141,4 +141,4 @@ async def world(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
         await role.stop()
     await channel.close()
     if over_socket:
-        await door.stop()
+        await listener.stop()

@@ -9,8 +9,8 @@ from typing import Any, cast
 
 import pytest
 
-from rostra.common.listener import doors
-from rostra.common.listener.doors import Door
+from rostra.common.listener import grpc_listener
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.held import HeldChannel
 from rostra.common.rpc.channels import connect
@@ -31,8 +31,8 @@ class Local(agent_pb2_grpc.AgentServiceServicer):
     async def start(self) -> None:
         handlers = Handlers()
         handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, self)
-        self.door = Door("door", [self._address], handlers, {})
-        await self.door.start()
+        self.listener = GrpcListener("door", [self._address], handlers, {})
+        await self.listener.start()
 
     async def DeregisterService(self, request: Any, context: Any) -> Any:  # noqa: N802
         self.begun.append(request.service_id)
@@ -50,18 +50,18 @@ async def local(tmp_path: Path) -> AsyncIterator[Local]:
     role = Local(f"unix:{tmp_path}/local.sock")
     await role.start()
     yield role
-    await role.door.stop()
+    await role.listener.stop()
 
 
 @pytest.fixture
 async def client(local: Local) -> AsyncIterator[AgentClient]:
-    async with connect(local.door.addresses[0]) as channel:
+    async with connect(local.listener.addresses[0]) as channel:
         yield AgentClient(cast("Any", HeldChannel(channel, "local", 600.0)))
 
 
 @pytest.mark.ci
-async def test_each_write_is_done_once_while_the_door_closes_and_opens(local: Local, client: AgentClient, monkeypatch) -> None:
-    monkeypatch.setattr(doors, "STOP_GRACE_S", 600.0)  # so that the calls in transit can end on a slow machine too
+async def test_each_write_is_done_once_while_the_listener_closes_and_opens(local: Local, client: AgentClient, monkeypatch) -> None:
+    monkeypatch.setattr(grpc_listener, "STOP_GRACE_S", 600.0)  # so that the calls in transit can end on a slow machine too
     local.answers.set()
     acknowledged: list[str] = []
     is_over = False
@@ -77,7 +77,7 @@ async def test_each_write_is_done_once_while_the_door_closes_and_opens(local: Lo
         for _ in range(3):
             enough = len(acknowledged) + 50
             await until(lambda enough=enough: len(acknowledged) > enough)
-            await local.door.stop()
+            await local.listener.stop()
             await local.start()
         is_over = True
     assert sorted(local.begun) == sorted(acknowledged)
@@ -86,10 +86,10 @@ async def test_each_write_is_done_once_while_the_door_closes_and_opens(local: Lo
 async def test_a_lost_read_is_sent_again_and_a_lost_write_is_not(
     local: Local, client: AgentClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(doors, "FINISH_S", 0.0)
+    monkeypatch.setattr(grpc_listener, "FINISH_S", 0.0)
     read, write = asyncio.create_task(client.get_host()), asyncio.create_task(client.deregister_service("write"))
     await until(lambda: len(local.begun) == 2)
-    await local.door.stop()
+    await local.listener.stop()
     with pytest.raises(UnknownOutcome, match="may or may not have been applied"):
         await write
     local.answers.set()

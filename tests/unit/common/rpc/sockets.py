@@ -8,17 +8,17 @@ from pathlib import Path
 
 from grpc import aio
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
 
 
 @contextlib.asynccontextmanager
 async def channel_to(handlers: Handlers, directory: Path) -> AsyncIterator[aio.Channel]:
-    door = Door("door", [f"unix:{directory}/d.sock"], handlers, {})
-    await door.start()
+    listener = GrpcListener("door", [f"unix:{directory}/d.sock"], handlers, {})
+    await listener.start()
     try:
         async with connect(f"unix:{directory}/d.sock") as channel:
             yield channel
     finally:
-        await door.stop()
+        await listener.stop()

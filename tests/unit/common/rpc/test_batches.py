@@ -1,4 +1,4 @@
-"""Calls in batches, from the role clients to the methods of a door, over a real connection."""
+"""Calls in batches, from the role clients to the methods of a listener, over a real connection."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.listener.rated_methods import with_rates
 from rostra.common.listener.rates import Rates, RateSettings
 from rostra.common.model.consistency import Consistency
@@ -80,7 +80,7 @@ class World:
         handlers.add(sessions_pb2_grpc.add_SessionServiceServicer_to_server, self.catalog)
         handlers.add(keys_pb2_grpc.add_KeyValueServiceServicer_to_server, self.catalog)
         self.handlers = with_batches(with_rates(handlers, self.rates, for_clients=False), handlers.services if has_batches else ())
-        self.door = Door("test", [f"unix:{directory}/s"], self.handlers, {})
+        self.listener = GrpcListener("test", [f"unix:{directory}/s"], self.handlers, {})
         self.channel, self.batches = connect(f"unix:{directory}/s"), Batches()
         server = OneServer(self.channel, self.batches)
         self.sessions, self.keys = SessionClient(server), KeyValueClient(server)
@@ -99,12 +99,12 @@ class World:
 @asynccontextmanager
 async def running(directory: Path, *, has_batches: bool = True) -> AsyncIterator[World]:
     world = World(directory, has_batches=has_batches)
-    await world.door.start()
+    await world.listener.start()
     try:
         yield world
     finally:
         await world.channel.close()
-        await world.door.stop()
+        await world.listener.stop()
 
 
 @pytest.fixture
@@ -223,7 +223,7 @@ async def test_a_long_list_that_is_not_read_waits_alone_and_ends_when_it_is_clos
 async def test_a_lost_server_fails_the_open_calls_as_maybe_done_and_later_ones_as_not_sent(world: World) -> None:
     slow = asyncio.ensure_future(world.sessions.renew("slow"))
     await until(lambda: bool(world.catalog.waiting))
-    await world.door.stop()
+    await world.listener.stop()
     with pytest.raises(Unavailable, match="connection reset") as raised:
         await slow
     assert not isinstance(raised.value, NotConnected)
@@ -293,7 +293,7 @@ async def test_a_bad_request_ends_the_stream_and_its_calls(world: World, request
     await until(lambda: not world.catalog.waiting)
 
 
-async def test_a_stream_and_a_door_have_a_bound_for_their_calls(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stream_and_a_listener_have_a_bound_for_their_calls(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(serving, "MAX_OPEN", 3)
     many = asyncio.ensure_future(world.carry(*(batch_pb2.CarryRequest(calls=[renewal(number, "slow")]) for number in range(9))))
     await until(lambda: world.catalog.waiting >= 3)

@@ -19,7 +19,7 @@ from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames, SecureConnector
 from rostra.agent.tls.credentials import server_credentials
 from rostra.agent.tls.material import utc_now
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.channels import connect, connect_outside
 from rostra.common.rpc.handlers import Handlers
@@ -141,25 +141,25 @@ class World:
 @pytest.fixture(params=["socket", "in-process", "TLS"])
 async def world(request: pytest.FixtureRequest, tmp_path: Any) -> AsyncIterator[World]:
     world = World()
-    door = None
+    listener = None
     if request.param == "socket":
-        door = Door("test door", [f"unix:{tmp_path}/door.sock"], world.handlers, {})
-        await door.start()
+        listener = GrpcListener("test door", [f"unix:{tmp_path}/door.sock"], world.handlers, {})
+        await listener.start()
         world.channel = connect(f"unix:{tmp_path}/door.sock")
     elif request.param == "TLS":
         address = f"127.0.0.1:{free_port()}"
         certificates = mutual_tls(tmp_path)
         assert certificates.internal_rpc is not None
         credentials = server_credentials(certificates.internal_rpc, ask_clients=True)
-        door = Door("test door", [address], world.handlers, {}, credentials)
-        await door.start()
+        listener = GrpcListener("test door", [address], world.handlers, {}, credentials)
+        await listener.start()
         world.channel = SecureConnector(certificates, CertificateNames.of("dc1", "consul")).connect(address)
     else:
         world.channel = InProcessChannel(world.handlers, verify=True)
     yield world
     await world.channel.close()
-    if door is not None:
-        await door.stop()
+    if listener is not None:
+        await listener.stop()
 
 
 def mutual_tls(directory: Path) -> ProcessCertificates:

@@ -9,7 +9,7 @@ from pathlib import PurePath
 from google.protobuf import descriptor_pool
 
 from rostra.cli.commands.proto import BETWEEN_AGENTS
-from rostra.common.listener.who_may_call import Listener, offered
+from rostra.common.listener.who_may_call import ListenerKind, offered
 from rostra.common.rpc.pages import CLIENT_BYTES
 from rostra.xds import endpoints
 
@@ -63,7 +63,7 @@ def public_methods():
     for file in files("rostra.v1").iterdir():
         if file.name.endswith(".proto"):
             importlib.import_module(f"rostra.v1.{PurePath(file.name).stem}_pb2")
-    for path in offered(Listener.GRPC_PORT):
+    for path in offered(ListenerKind.GRPC_PORT):
         if path.startswith("/rostra.v1."):
             method = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))
             if PurePath(method.containing_service.file.name).name not in BETWEEN_AGENTS:

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from rostra.common.listener.doors import Door
 from rostra.common.listener.forward import forward
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.role_clients.streams import BidiStream
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
@@ -33,10 +33,10 @@ async def test_the_reason_reaches_a_caller_that_still_sends(tmp_path: Path, forw
     handlers.add(catalog_stream_pb2_grpc.add_CatalogStreamServiceServicer_to_server, Refusing())
     async with AsyncExitStack() as stack:
         for number in range(forwarders + 1):
-            door = Door("door", [f"unix:{tmp_path}/{number}"], handlers, {})
-            await door.start()
-            stack.push_async_callback(door.stop)
-            channel = await stack.enter_async_context(connect(door.addresses[0]))
+            listener = GrpcListener("door", [f"unix:{tmp_path}/{number}"], handlers, {})
+            await listener.start()
+            stack.push_async_callback(listener.stop)
+            channel = await stack.enter_async_context(connect(listener.addresses[0]))
             handlers = forward(["CatalogStreamService"], channel)
         opening = [catalog_stream_pb2.WatchRequest()] * 1000
         for _ in range(20):

@@ -1,4 +1,4 @@
-"""Lists in gRPC requests are counted at the door, before a method sees them."""
+"""Lists in gRPC requests are counted at the listener, before a method sees them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.list_limits import MAX_ALL_ITEMS, MAX_ITEMS
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
@@ -71,8 +71,8 @@ async def test_a_method_gets_the_longest_list_and_not_a_longer_one(method: str, 
             "Both": grpc.stream_stream_rpc_method_handler(both, read),
         },
     )
-    door = Door("door", [f"unix:{tmp_path}/d.sock"], handlers, {})
-    await door.start()
+    listener = GrpcListener("door", [f"unix:{tmp_path}/d.sock"], handlers, {})
+    await listener.start()
     try:
         async with connect(f"unix:{tmp_path}/d.sock") as channel:
 
@@ -84,6 +84,6 @@ async def test_a_method_gets_the_longest_list_and_not_a_longer_one(method: str, 
             with pytest.raises(aio.AioRpcError) as refusal:
                 await ask(OVER)
     finally:
-        await door.stop()
+        await listener.stop()
     assert error_from_rpc(refusal.value).field == "registration.checks"
     assert seen == [MAX_ITEMS]

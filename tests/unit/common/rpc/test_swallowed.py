@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from grpc import aio
 
-from rostra.common.listener import doors
-from rostra.common.listener.doors import Door
+from rostra.common.listener import grpc_listener
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.rpc import channels
 from rostra.common.rpc.handlers import Handlers
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
@@ -25,7 +25,7 @@ OFTENER = {"grpc.keepalive_time_ms": 10}
 TAKEN_OFTENER = {"grpc.http2.min_ping_interval_without_data_ms": 100}
 GIVEN_UP_SOONER = {"grpc.keepalive_timeout_ms": 20, "grpc.http2.ping_timeout_ms": 20}
 PINGS = 7
-"""A door that finds them too many takes three; gRPC sends one a second at most."""
+"""A listener that finds them too many takes three; gRPC sends one a second at most."""
 
 
 class Quiet(gossip_pb2_grpc.GossipServiceServicer):
@@ -78,17 +78,17 @@ async def heard(stub: Any) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def quiet_door(tmp_path: Path) -> AsyncIterator[str]:
+async def quiet_listener(tmp_path: Path) -> AsyncIterator[str]:
     """The path of its socket."""
     handlers = Handlers()
     quiet: Any = Quiet
     handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, quiet())
-    door = Door("door", [f"unix:{tmp_path}/door.sock"], handlers, {})
-    await door.start()
+    listener = GrpcListener("door", [f"unix:{tmp_path}/door.sock"], handlers, {})
+    await listener.start()
     try:
         yield f"{tmp_path}/door.sock"
     finally:
-        await door.stop()
+        await listener.stop()
 
 
 def shorten(patch: pytest.MonkeyPatch, module: ModuleType, name: str, parts: Mapping[str, int]) -> None:
@@ -100,11 +100,11 @@ def shorten(patch: pytest.MonkeyPatch, module: ModuleType, name: str, parts: Map
 @pytest.fixture(autouse=True)
 def in_short(monkeypatch: pytest.MonkeyPatch) -> None:
     shorten(monkeypatch, channels, "OPTIONS", OFTENER)
-    shorten(monkeypatch, doors, "_OPTIONS", TAKEN_OFTENER)
+    shorten(monkeypatch, grpc_listener, "_OPTIONS", TAKEN_OFTENER)
 
 
 async def test_a_stream_on_which_nothing_is_said_stays(tmp_path: Path) -> None:
-    async with quiet_door(tmp_path) as path, channels.connect(f"unix:{path}") as channel:
+    async with quiet_listener(tmp_path) as path, channels.connect(f"unix:{path}") as channel:
         stub: Any = gossip_pb2_grpc.GossipServiceStub(channel)
         watch = stub.WatchUserEvents(gossip_pb2.WatchUserEventsRequest())
         assert (await watch.read()).lost == 1
@@ -115,7 +115,7 @@ async def test_a_stream_on_which_nothing_is_said_stays(tmp_path: Path) -> None:
 
 async def test_a_stream_over_a_dead_connection_breaks_and_the_next_has_a_new_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     shorten(monkeypatch, channels, "OPTIONS", GIVEN_UP_SOONER)
-    async with quiet_door(tmp_path) as path:
+    async with quiet_listener(tmp_path) as path:
         wire = Wire(path)
         server = await asyncio.start_server(wire.carry, "127.0.0.1", 0)
         port = server.sockets[0].getsockname()[1]
@@ -135,7 +135,7 @@ async def test_a_stream_over_a_dead_connection_breaks_and_the_next_has_a_new_one
             server.close()
 
 
-async def test_a_door_ends_the_stream_of_a_client_that_answers_no_ping(tmp_path: Path) -> None:
+async def test_a_listener_ends_the_stream_of_a_client_that_answers_no_ping(tmp_path: Path) -> None:
     began, ended = asyncio.Event(), asyncio.Event()
 
     class Watched(gossip_pb2_grpc.GossipServiceServicer):
@@ -150,8 +150,8 @@ async def test_a_door_ends_the_stream_of_a_client_that_answers_no_ping(tmp_path:
     handlers = Handlers()
     watched: Any = Watched
     handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, watched())
-    door = Door("door", [f"unix:{tmp_path}/door.sock"], handlers, {}, keepalive_s=(1.0, 1.0))
-    await door.start()
+    listener = GrpcListener("door", [f"unix:{tmp_path}/door.sock"], handlers, {}, keepalive_s=(1.0, 1.0))
+    await listener.start()
     wire = Wire(f"{tmp_path}/door.sock")
     server = await asyncio.start_server(wire.carry, "127.0.0.1", 0)
     try:
@@ -164,4 +164,4 @@ async def test_a_door_ends_the_stream_of_a_client_that_answers_no_ping(tmp_path:
             watch.cancel()
     finally:
         server.close()
-        await door.stop()
+        await listener.stop()

@@ -18,7 +18,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.agent.tls.credentials import channel_credentials
 from rostra.agent.tls.material import Material, utc_now
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.rpc import channels
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
@@ -36,18 +36,18 @@ async def status(channel: aio.Channel) -> int:
 async def test_a_socket_may_be_in_a_directory_of_any_name(tmp_path: Path, name: str) -> None:
     directory = tmp_path / name
     directory.mkdir()
-    door = Door("role door", [f"unix:{directory}/gossip.sock"], Handlers(), {})
-    await door.start()
+    listener = GrpcListener("role door", [f"unix:{directory}/gossip.sock"], Handlers(), {})
+    await listener.start()
     assert [each.name for each in directory.iterdir()] == ["gossip.sock"]
     async with connect(f"unix:{directory}/gossip.sock") as channel:
         assert await status(channel) == SERVING
-    await door.stop()
+    await listener.stop()
     assert not list(directory.iterdir())
 
 
 ON_ALL_OF_IPV4 = """
 import asyncio, socket
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import Door
 from rostra.common.rpc.handlers import Handlers
 
 def reaches(family, host):
@@ -106,12 +106,12 @@ async def test_tls_connects_between_continents() -> None:
     pair = make_certificate(authority, "server", utc_now(), 5, ["server.dc1.consul"])
     port = free_port()
     served = grpc.ssl_server_credentials([(pair.key, pair.certificate)], authority.certificate, True)
-    door = Door("server port", [f"127.0.0.1:{port}"], Handlers(), {}, served)
-    await door.start()
+    listener = GrpcListener("server port", [f"127.0.0.1:{port}"], Handlers(), {}, served)
+    await listener.start()
     own = channel_credentials(Material(authority.certificate, pair.certificate, pair.key, utc_now()))
     async with far_away(port, 0.4) as address, connect(address, own, "server.dc1.consul") as channel:
         assert await status(channel) == SERVING
-    await door.stop()
+    await listener.stop()
 
 
 def test_an_attempt_that_the_network_swallows_ends_before_the_kernel_waits_long() -> None:

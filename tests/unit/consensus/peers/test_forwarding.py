@@ -12,7 +12,7 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.consensus import Committed
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
@@ -174,11 +174,11 @@ async def slow(tmp_path: Path) -> AsyncIterator[tuple[Slow, aio.Channel]]:
     """A slow leader, and a real connection to it: only that one has flow control."""
     leader, handlers, address = Slow(), Handlers(), f"unix:{tmp_path}/s.sock"
     handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, leader)
-    door = Door("server port", [address], handlers, {})
-    await door.start()
+    listener = GrpcListener("server port", [address], handlers, {})
+    await listener.start()
     async with connect(address) as channel:
         yield leader, channel
-    await door.stop()
+    await listener.stop()
 
 
 @pytest.mark.ci

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hello import make_hello
@@ -67,9 +67,9 @@ async def world(directory: Path, at_old_address: str) -> AsyncIterator[tuple[Pee
             handlers = Handlers()
             handlers.add(raft_pb2_grpc.add_RaftServiceServicer_to_server, server)
             handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, server)
-            door = Door("server port", [server.address], handlers, {})
-            await door.start()
-            stack.push_async_callback(door.stop)
+            listener = GrpcListener("server port", [server.address], handlers, {})
+            await listener.start()
+            stack.push_async_callback(listener.stop)
         running = asyncio.create_task(peers.run())
         stack.push_async_callback(asyncio.wait, [running])
         stack.callback(running.cancel)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member as GossipMember
 from rostra.common.model.members import MemberStatus
@@ -132,7 +132,7 @@ def shown(number: int, address: str, expect: int) -> GossipMember:
 async def serving(
     directory: Path, number: int, members: list[GossipMember], address: str, expect: int, first_index: int = 1
 ) -> AsyncIterator[Shown]:
-    """A consensus role on a door of its own."""
+    """A consensus role on a listener of its own."""
     identity = Identity(f"n{number}", f"n{number}", "dc1", "127.0.0.1", "127.0.0.1", server=True)
     settings = ConsensusSettings(
         TIMING, directory / f"n{number}", expect=expect, first_index=first_index, server_address=address, primary_grace_s=600.0
@@ -141,15 +141,15 @@ async def serving(
     handlers = Handlers()
     handlers.add(raft_pb2_grpc.add_RaftServiceServicer_to_server, role.raft_servicer)
     handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, role.servicer)
-    door = Door("server port", [address], handlers, {})
-    await door.start()
+    listener = GrpcListener("server port", [address], handlers, {})
+    await listener.start()
     task = asyncio.create_task(role.run())
     try:
         yield Shown(role, address)
     finally:
         task.cancel()
         await asyncio.wait([task])
-        await door.stop()
+        await listener.stop()
 
 
 def free_addresses(count: int) -> list[str]:

@@ -333,13 +333,13 @@ async def test_a_client_that_stops_reading_does_not_hold_the_others(world):
 
 @pytest.mark.ci
 async def test_a_client_that_never_reads_is_given_up(monkeypatch):
-    monkeypatch.setattr("rostra.gateway.server.door.SWEEP_S", 3600.0)  # only the test sweeps
+    monkeypatch.setattr("rostra.gateway.server.listener.SWEEP_S", 3600.0)  # only the test sweeps
     world = World()
     await world.start(GatewaySettings(limits=Limits(write_timeout_s=0.0, write_buffer_bytes=1024)))
     connection = await world.connect()
     connection.writer.transport.pause_reading()
     connection.send("GET", "/v1/console/watch?list=services")
-    (served,) = world.role.door._connections
+    (served,) = world.role.listener._connections
     gc.disable()  # what the stream holds must be free at once
     try:
         index = 0
@@ -349,7 +349,7 @@ async def test_a_client_that_never_reads_is_given_up(monkeypatch):
             await until(lambda: world.console.waiting == 0)
             await until(lambda: world.console.waiting == 1 or served._writable is not None)
         for _ in range(2):
-            world.role.door.sweep()
+            world.role.listener.sweep()
         async with asyncio.timeout(5):
             await until(lambda: streams() == 0)
     finally:
@@ -367,7 +367,7 @@ async def test_a_quiet_stream_is_not_idle_and_ends_with_the_gateway():
     chunks = connection._chunks()
     await anext(chunks)
     for _ in range(3):
-        world.role.door.sweep()
+        world.role.listener.sweep()
     world.console.show(services(2, "web", "web-2"))
     assert "web-2" in decoded(await anext(chunks))[1]["set"]
     with stopped_clock():

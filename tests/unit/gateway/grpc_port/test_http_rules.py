@@ -16,7 +16,7 @@ from rostra.agent.compose.gateway import grpc_settings
 from rostra.common.listener.forward import SERVICES
 from rostra.common.listener.rated_methods import OPERATIONS
 from rostra.common.listener.rates import Operation
-from rostra.common.listener.who_may_call import Listener, offered
+from rostra.common.listener.who_may_call import ListenerKind, offered
 from rostra.common.rpc.handlers import Handlers
 from rostra.config import load
 from rostra.gateway.grpc_port.http_counterparts import COUNTERPARTS
@@ -32,7 +32,7 @@ METHODS = {
     for method in service.methods
 }
 ROUTES = {f"{route.method} {route.path}" for route in build_table(MagicMock(), GatewaySettings())[0].routes}
-NOT_PUBLIC = METHODS.keys() - offered(Listener.GRPC_PORT).keys()
+NOT_PUBLIC = METHODS.keys() - offered(ListenerKind.GRPC_PORT).keys()
 KEYS, STREAMS = "/rostra.v1.KeyValueService/", "/rostra.v1.CatalogStreamService/"
 WRITERS = "-allow-write-http-from=10.0.0.0/8"
 STRANGER = "ipv4:192.0.2.1:5"
@@ -127,7 +127,7 @@ def subscription(kind: Any, name: str) -> WatchRequest:
 
 
 def test_every_method_that_the_port_offers_has_a_row() -> None:
-    assert {path for path in offered(Listener.GRPC_PORT) if not path.startswith("/grpc.")} <= COUNTERPARTS.keys()
+    assert {path for path in offered(ListenerKind.GRPC_PORT) if not path.startswith("/grpc.")} <= COUNTERPARTS.keys()
 
 
 @pytest.mark.ci

@@ -1,4 +1,4 @@
-"""GossipService as clients get it from the public door, with access control."""
+"""GossipService as clients get it from the public listener, with access control."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.tokens import AgentTokens
-from rostra.common.listener.doors import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.channels import connect
@@ -32,7 +32,7 @@ NAMES = ("a1", "a2", "a3", "db1", "db2", "n1")
 
 
 class World:
-    """A door that offers gossip to clients. Requests without a token act for ``default``."""
+    """A listener that offers gossip to clients. Requests without a token act for ``default``."""
 
     def __init__(self, directory: Path) -> None:
         self.role, roles, public = SmallGossip(*NAMES), Handlers(), Handlers()
@@ -42,7 +42,7 @@ class World:
         public.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
         self.own = AgentTokens(load(["-dev", '-hcl=acl { enabled = true tokens { default = "default" } }'], {}).settings.acl, None)
         address = f"unix:{directory}/door.sock"
-        self.door = Door("test door", [address], with_default_token(public, self.own), {})
+        self.listener = GrpcListener("test door", [address], with_default_token(public, self.own), {})
         self.channel = connect(address)
         self.client = GossipClient(self.channel)
 
@@ -54,10 +54,10 @@ class World:
 @pytest.fixture
 async def world(tmp_path: Path) -> AsyncIterator[World]:
     world = World(tmp_path)
-    await world.door.start()
+    await world.listener.start()
     yield world
     await world.channel.close()
-    await world.door.stop()
+    await world.listener.stop()
 
 
 async def test_lists_have_the_members_that_the_token_may_read_over_all_pages(world: World) -> None:

@@ -147,7 +147,7 @@ async def test_requests_behind_a_blocking_query_wait_for_their_turn(world: World
     assert (await waiting.receive()).text == '{"web":[]}'
 
 
-async def test_a_door_that_closes_ends_blocking_queries(world: World) -> None:
+async def test_a_listener_that_closes_ends_blocking_queries(world: World) -> None:
     index = world.hub.register("n1")
     waiting = await block(world, f"/v1/catalog/nodes?index={index}")
     await world.role.stop()
@@ -180,7 +180,7 @@ async def test_who_waits_and_goes_leaves_nothing_for_the_garbage_collector(
         for target in ("/v1/catalog/nodes", "/v1/health/service/none", "/v1/health/service/none?stale"):
             index = (await world.get(target)).index
             waiting = await block(world, f"{target}{'&' if '?' in target else '?'}index={index}")
-            (protocol,) = (each for each in gc.get_objects() if isinstance(each, HttpProtocol) and each in world.role.door._connections)
+            (protocol,) = (each for each in gc.get_objects() if isinstance(each, HttpProtocol) and each in world.role.listener._connections)
             gone = weakref.ref(protocol)
             tasks = weakref.WeakSet(asyncio.all_tasks())
             del protocol

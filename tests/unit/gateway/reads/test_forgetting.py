@@ -29,23 +29,23 @@ async def test_a_running_gateway_forgets_reads_with_the_rights_and_the_secret_of
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     world.hub.register("n1", "web")
-    door, tokens = world.role.door, {"deleted": RightsOfTest(unrestricted(), {})}
+    listener, tokens = world.role.listener, {"deleted": RightsOfTest(unrestricted(), {})}
     rights = weakref.ref(tokens["deleted"])
-    monkeypatch.setattr(door.guard, "_callers", SimpleNamespace(is_on=True, rights_now=tokens.get))
+    monkeypatch.setattr(listener.guard, "_callers", SimpleNamespace(is_on=True, rights_now=tokens.get))
     connection = await world.connect()
     for _ in range(2):
         connection.send("GET", "/v1/health/service/web", headers={"X-Consul-Token": "deleted"})
         assert (await connection.receive()).status == 200
     connection.writer.close()
-    await until(lambda: not door.connections)
+    await until(lambda: not listener.connections)
     tokens.clear()
     gc.collect()
-    assert (len(door.reads.results), rights() is None, "deleted" in repr(vars(door.memo))) == (1, False, True)
+    assert (len(listener.reads.results), rights() is None, "deleted" in repr(vars(listener.memo))) == (1, False, True)
     monkeypatch.setattr(role, "UNUSED_S", 0.0)
     running = asyncio.create_task(world.role.run())
-    await until(lambda: not len(door.reads.results))
+    await until(lambda: not len(listener.reads.results))
     running.cancel()
-    assert (rights(), "deleted" in repr(vars(door.memo))) == (None, False)
+    assert (rights(), "deleted" in repr(vars(listener.memo))) == (None, False)
 
 
 @pytest.mark.parametrize(("pause", "is_kept"), [(UNUSED_PERIODS, True), (UNUSED_PERIODS + 1, False)])
@@ -55,7 +55,7 @@ async def test_a_read_that_is_repeated_in_time_keeps_its_index(world: World, pau
         indexes.add((await world.get("/v1/catalog/nodes?filter=Node==n1")).index)
         world.hub.register(f"other{round_}")
         for _ in range(pause):
-            world.role.door.forget_unused()
+            world.role.listener.forget_unused()
     assert (indexes == {first}) is is_kept
 
 

@@ -61,14 +61,14 @@ async def test_answers_in_slices_are_those_of_one_go(large: World, knows: bool, 
         for expression in ("", "&filter=Node+matches+%22n0.[13]%22", "&filter=Node==nobody", "&node-meta=rack:2")
         for more in ("", "&pretty", "&near=_agent")
     ]
-    in_slices = [await by_steps(large.role.door, query) for query in queries]
+    in_slices = [await by_steps(large.role.listener, query) for query in queries]
     fast = []
     connection = await large.connect()
     for query in queries:
         connection.send("GET", query)
         fast.append((await connection.receive()).body)
     monkeypatch.setattr(slices, "LARGE", 10**9)
-    in_one_go = [await by_steps(large.role.door, query) for query in queries]
+    in_one_go = [await by_steps(large.role.listener, query) for query in queries]
     assert in_slices == in_one_go
     assert fast == [answer.partition(b"\r\n\r\n")[2] for answer in in_one_go]
 
@@ -86,10 +86,10 @@ async def test_answers_are_whole_where_others_push_their_bytes_out(large: World)
 
 async def test_an_answer_that_was_pushed_out_before_it_was_sent_is_made_again(large: World) -> None:
     whole = (await large.get("/v1/catalog/nodes")).body
-    (read,) = large.role.door.router.prepared.values()
+    (read,) = large.role.listener.router.prepared.values()
     reading = await large.hub.read(read.topics, Consistency.STALE)
     read.results.drop_body()
-    assert (await large.role.door.reads.render_in_slices(read, reading)).body == whole
+    assert (await large.role.listener.reads.render_in_slices(read, reading)).body == whole
 
 
 async def test_who_comes_after_a_change_gets_an_answer_that_was_begun_after_it(large: World) -> None:

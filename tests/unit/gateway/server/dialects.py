@@ -15,7 +15,7 @@ from rostra.errors import RostraError
 from rostra.gateway.http.answer import KEEPS, KEEPS_OLD, Answer, encode, error_answer
 from rostra.gateway.http.compression import compressed
 from rostra.gateway.http.heads import CONTINUE
-from rostra.gateway.server.door import Door
+from rostra.gateway.server.listener import HttpListener
 
 from ..conftest import World
 
@@ -96,10 +96,10 @@ DIALECTS = [
 ]  # fmt: skip
 
 
-async def expected(door: Door, dialect: Dialect, method: str, target: str, headers: Sequence[tuple[str, str]]) -> bytes:
+async def expected(listener: HttpListener, dialect: Dialect, method: str, target: str, headers: Sequence[tuple[str, str]]) -> bytes:
     """What the steps answer to a request in that dialect."""
     body = b"{}" if dialect.body else b""
-    answer = await by_steps(door, target, method, (*headers, *dialect.headers), body, dialect.connection)
+    answer = await by_steps(listener, target, method, (*headers, *dialect.headers), body, dialect.connection)
     if method == "HEAD":
         answer = answer[: answer.index(b"\r\n\r\n") + 4]
     return dialect.before + answer
@@ -119,7 +119,7 @@ async def read_responses(reader: asyncio.StreamReader, count: int) -> list[bytes
 
 
 async def by_steps(
-    door: Door,
+    listener: HttpListener,
     target: str,
     method: str = "GET",
     headers: Sequence[tuple[str, str]] = (("host", "test"),),
@@ -127,16 +127,16 @@ async def by_steps(
     connection: bytes = KEEPS,
 ) -> bytes:
     """What the steps answer without a connection and without any shortcut, encoded."""
-    head = door.router.head(method, target.encode(), {name.lower(): value for name, value in reversed(headers)})
-    door.router.prepared.clear()
+    head = listener.router.head(method, target.encode(), {name.lower(): value for name, value in reversed(headers)})
+    listener.router.prepared.clear()
     try:
         answer = (
-            door.rules.refusal(method, head.path, "127.0.0.1", head.headers, is_tls=False)
-            or await door.router.answer_without_route(head)
-            or await door.guard.act_for(head.route, head.request(body, "127.0.0.1"), partial(door.router.answer, head))
+            listener.rules.refusal(method, head.path, "127.0.0.1", head.headers, is_tls=False)
+            or await listener.router.answer_without_route(head)
+            or await listener.guard.act_for(head.route, head.request(body, "127.0.0.1"), partial(listener.router.answer, head))
         )
     except RostraError as error:
         answer = error_answer(error)
     if "accept-encoding" in head.headers:
         answer = await compressed(answer)
-    return DATE.sub(b"", encode(Answer(answer.status, (*answer.headers, *door.rules.headers), answer.body), b"now", connection))
+    return DATE.sub(b"", encode(Answer(answer.status, (*answer.headers, *listener.rules.headers), answer.body), b"now", connection))

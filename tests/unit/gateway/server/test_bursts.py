@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from rostra.gateway.server.door import QUERIES_IN_A_TURN
+from rostra.gateway.server.listener import QUERIES_IN_A_TURN
 from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.settings import Limits
 from tests.support.waiting import until
@@ -19,7 +19,7 @@ OTHER = b"OPTIONS * HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
 def sending(world: World, data: bytes) -> HttpProtocol:
-    protocol = HttpProtocol(world.role.door)
+    protocol = HttpProtocol(world.role.listener)
     protocol.connection_made(Mock(is_closing=lambda: False, get_extra_info=lambda _: None, get_write_buffer_size=lambda: 0))
     protocol.data_received(data)
     return protocol
@@ -47,7 +47,7 @@ async def test_the_first_query_for_a_topic_is_parked_and_leaves_nothing_behind(w
     watch = b"GET /v1/health/service/new?index=999999 HTTP/1.1\r\nHost: localhost\r\n\r\n"
     peek, missing = world.hub.peek, iter([True])
     setattr(world.hub, "peek", lambda *asked: None if next(missing, False) else peek(*asked))
-    protocol, slots = sending(world, watch), world.role.door.reads.query_slots
+    protocol, slots = sending(world, watch), world.role.listener.reads.query_slots
     await until(lambda: slots.taken == 1)
     assert protocol._current is not None
     assert protocol._current.has_no_end, "it is parked, and not a task"
@@ -57,7 +57,7 @@ async def test_the_first_query_for_a_topic_is_parked_and_leaves_nothing_behind(w
 
 @pytest.mark.ci
 async def test_a_query_that_waits_for_its_turn_is_no_idle_connection(world: World) -> None:
-    world.role.door.limits = Limits(idle_timeout_s=10.0)
+    world.role.listener.limits = Limits(idle_timeout_s=10.0)
     burst = [sending(world, WATCH) for _ in range(3 * QUERIES_IN_A_TURN)]
     for each in burst[QUERIES_IN_A_TURN:]:
         for now in (1.0, 100.0, 200.0):
@@ -76,8 +76,8 @@ async def test_a_query_that_waits_for_its_turn_is_no_idle_connection(world: Worl
 async def test_a_request_that_came_while_the_process_stood_still_is_answered(world: World, begun: int) -> None:
     connection = await world.connect()
     connection.writer.write(OTHER[:begun])
-    await until(lambda: world.role.door.connections == 1)
-    (protocol,) = world.role.door._connections
+    await until(lambda: world.role.listener.connections == 1)
+    (protocol,) = world.role.listener._connections
     await until(lambda: protocol._in_message == bool(begun))
     protocol.sweep(1.0)
     connection.writer.write(OTHER[begun:])
@@ -89,7 +89,7 @@ async def test_a_request_that_is_not_read_because_of_earlier_ones_is_not_late(wo
     index, connection = world.hub.register("n1"), await world.connect()
     connection.writer.write(b"GET /v1/catalog/nodes?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n" % index + OTHER + OTHER[:10])
     await until(lambda: world.blocked == 1)
-    (protocol,) = world.role.door._connections
+    (protocol,) = world.role.listener._connections
     protocol.sweep(1.0)
     protocol.sweep(1000.0)
     connection.writer.write(OTHER[10:])
@@ -97,7 +97,7 @@ async def test_a_request_that_is_not_read_because_of_earlier_ones_is_not_late(wo
     assert [(await connection.receive()).status for _ in range(3)] == [200] * 3
 
 
-async def test_queries_get_an_answer_when_the_door_closes_before_their_turn(world: World) -> None:
+async def test_queries_get_an_answer_when_the_listener_closes_before_their_turn(world: World) -> None:
     burst = [sending(world, b"GET /v1/catalog/nodes?index=999 HTTP/1.1\r\nHost: localhost\r\n\r\n") for _ in range(2 * QUERIES_IN_A_TURN)]
     for each in burst:
         assert not each.finish()

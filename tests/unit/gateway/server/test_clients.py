@@ -48,7 +48,7 @@ async def test_a_watch_above_its_limit_is_refused_until_another_one_ends(world: 
     assert "limits.http_max_watch_conns_per_client" in (await refused.receive()).text
     assert await refused.closed()
     watches[0].writer.close()
-    await until(lambda: world.role.door.connections == 2)
+    await until(lambda: world.role.listener.connections == 2)
     assert await status(await world.connect(), WATCH) == 200
 
 
@@ -71,8 +71,8 @@ async def test_above_the_ordinary_limit_a_connection_must_become_a_watch(world: 
 async def test_connections_above_the_limit_that_begin_no_watch_are_closed_soon(world: World) -> None:
     ordinary, watch, reader, silent = [await world.connect() for _ in range(4)]
     assert [await status(ordinary, OTHER), await status(watch, WATCH), await status(reader, READ)] == [200] * 3
-    world.role.door.sweep()
+    world.role.listener.sweep()
     await skip(LIMITS.header_timeout_s)
-    world.role.door.sweep()
+    world.role.listener.sweep()
     assert [await each.closed() for each in (reader, silent)] == [True, True]
     assert [await status(each, OTHER) for each in (ordinary, watch)] == [200, 200]

@@ -1,4 +1,4 @@
-"""The HTTP door itself: methods, paths that are not served, limits, rules, and bytes that are no HTTP."""
+"""The HTTP listener itself: methods, paths that are not served, limits, rules, and bytes that are no HTTP."""
 
 from __future__ import annotations
 
@@ -174,7 +174,7 @@ async def test_one_connection_more_than_a_client_may_have_is_429_and_closed() ->
     assert (await refused.receive()).status == 429
     assert await refused.closed()
     kept[0].writer.close()
-    await until(lambda: world.role.door.connections == 1)
+    await until(lambda: world.role.listener.connections == 1)
     assert (await world.get("/v1/status/leader")).status == 200
     await world.stop()
 
@@ -218,10 +218,10 @@ async def test_a_connection_that_stays_in_one_state_too_long_is_ended(limits: Li
     world = await started(limits=limits)
     connection = await world.connect()
     connection.writer.write(begun)
-    await until(lambda: world.role.door.connections == 1)
+    await until(lambda: world.role.listener.connections == 1)
     for _ in range(10):
         await skip(0.001)
-        world.role.door.sweep()
+        world.role.listener.sweep()
     if status:
         assert (await connection.receive()).status == status
     assert await connection.closed()
@@ -242,8 +242,8 @@ async def test_a_client_that_does_not_read_gets_no_further_requests_begun_and_is
     assert world.answered_from("memo") + world.answered_from("view") < 100
     for _ in range(5):
         await skip(0.001)
-        world.role.door.sweep()
-    await until(lambda: not world.role.door.connections)
+        world.role.listener.sweep()
+    await until(lambda: not world.role.listener.connections)
     await world.stop()
 
 
@@ -358,7 +358,7 @@ async def test_http_1_0_and_connection_close_are_answered_and_closed(world: Worl
 
 
 @pytest.mark.ci
-async def test_who_asks_on_a_kept_connection_while_the_door_closes_is_answered_and_told_to_come_no_more() -> None:
+async def test_who_asks_on_a_kept_connection_while_the_listener_closes_is_answered_and_told_to_come_no_more() -> None:
     world = World()
     world.drain_s = 60.0
     await world.start()
@@ -369,7 +369,7 @@ async def test_who_asks_on_a_kept_connection_while_the_door_closes_is_answered_a
         connection.send(method, path, data)
         assert "connection" not in (await connection.receive()).headers
     stopping = asyncio.create_task(world.role.stop())
-    await until(lambda: world.role.door.is_closing)
+    await until(lambda: world.role.listener.is_closing)
     for connection, (method, path, data) in zip(connections, asked, strict=True):
         connection.send(method, path, data)
         answer = await connection.receive()
@@ -380,13 +380,13 @@ async def test_who_asks_on_a_kept_connection_while_the_door_closes_is_answered_a
 
 
 @pytest.mark.ci
-async def test_a_write_under_way_is_answered_before_the_door_shuts(world: World) -> None:
+async def test_a_write_under_way_is_answered_before_the_listener_shuts(world: World) -> None:
     world.hub.told = []
     connection = await world.connect()
     connection.send("PUT", "/v1/kv/k", b"v")
     await until(lambda: bool(world.hub.told))
     stopping = asyncio.create_task(world.role.stop())
-    await until(lambda: world.role.door.is_closing)
+    await until(lambda: world.role.listener.is_closing)
     for _ in range(10):
         await asyncio.sleep(0)
     (tell,) = world.hub.told
@@ -397,8 +397,10 @@ async def test_a_write_under_way_is_answered_before_the_door_shuts(world: World)
 
 
 @pytest.mark.ci
-async def test_a_write_that_outlasts_the_door_is_told_that_its_outcome_is_unknown(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.gateway.server.door.STOP_S", 0.0)
+async def test_a_write_that_outlasts_the_listener_is_told_that_its_outcome_is_unknown(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("rostra.gateway.server.listener.STOP_S", 0.0)
     world.hub.told = []
     connection = await world.connect()
     connection.send("PUT", "/v1/kv/k", b"v")
@@ -415,7 +417,7 @@ async def test_a_client_that_vanishes_in_the_middle_leaves_nothing_behind(world:
         connection.writer.write(begun)
         await skip(0.001)
         connection.writer.transport.abort()
-    await until(lambda: not world.role.door.connections)
+    await until(lambda: not world.role.listener.connections)
 
 
 # Where it listens

@@ -162,7 +162,7 @@ async def test_a_long_transaction_that_breaks_off_does_not_look_complete(world: 
 
 
 def limit(world: World, **settings) -> None:
-    world.role.door.rates.configure(RateSettings(**settings))
+    world.role.listener.rates.configure(RateSettings(**settings))
     world.role.reload(Limits(), (), read_only=False)
 
 

@@ -43,14 +43,14 @@ async def test_long_queries_share_a_limit_that_usual_ones_do_not_have(
     await until(lambda: world.blocked == 3)
     for connection in (answered, gone):
         connection.writer.close()
-    await until(lambda: world.role.door.excess_bytes == 0)
+    await until(lambda: world.role.listener.excess_bytes == 0)
 
 
 async def test_a_waiting_query_keeps_no_body(world: World) -> None:
     connection = await world.connect()
     connection.send("GET", "/v1/health/service/web?index=999", bytes(1000))
     await until(lambda: world.blocked == 1)
-    (protocol,) = world.role.door._connections
+    (protocol,) = world.role.listener._connections
     await until(lambda: not protocol._in_message)
     assert not protocol._current._body
 
@@ -58,9 +58,9 @@ async def test_a_waiting_query_keeps_no_body(world: World) -> None:
 @pytest.mark.parametrize("start", ["web?tag=", "web?node-meta=", "web"])
 async def test_long_requests_do_not_fill_the_caches(world: World, start: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resultsets, "MAX_KEY_BYTES", 100_000)
-    door, connection = world.role.door, await world.connect()
+    listener, connection = world.role.listener, await world.connect()
     for number in range(10):
         connection.send("GET", f"/v1/health/service/{start}{number}{LONG}")
         connection.send("GET", "/v1/health/service/web", headers={"Accept-Encoding": f"{number}{LONG}"})
         assert [(await connection.receive()).status for _ in range(2)] == [200, 200]
-    assert (len(door.reads.results), len(door.router.prepared)) == (3 + 1, 0)
+    assert (len(listener.reads.results), len(listener.router.prepared)) == (3 + 1, 0)

@@ -13,7 +13,7 @@ from ..conftest import World
 async def test_only_writes_are_refused_and_clients_can_retry_them(world: World) -> None:
     await world.put("/v1/kv/a", "old")
     await world.put("/v1/txn", "invalid")
-    async with saturated(world.role.door.rates.writes, refuses=True) as room:
+    async with saturated(world.role.listener.rates.writes, refuses=True) as room:
         assert room == MIN_WINDOW, "earlier writes have freed their places"
         for path in ("kv/a", "txn", "catalog/register", "catalog/deregister", "session/create"):
             refused = await world.put(f"/v1/{path}", "{}")

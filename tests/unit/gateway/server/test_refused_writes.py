@@ -59,7 +59,7 @@ async def test_other_requests_are_not_logged(world, caplog):
 
 
 async def test_each_logged_path_has_a_route(world):
-    assert {world.role.door.router.head("PUT", path.replace("{check}", "a").encode(), {}).route.path for path in EVENTS} == set(EVENTS)
+    assert {world.role.listener.router.head("PUT", path.replace("{check}", "a").encode(), {}).route.path for path in EVENTS} == set(EVENTS)
 
 
 def test_a_reason_does_not_reveal_the_credentials_of_a_url(caplog):

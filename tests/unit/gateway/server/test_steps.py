@@ -47,7 +47,7 @@ async def test_a_read_needs_no_task_whatever_language_it_accepts(world: World, h
     assert [world.answered_from(way) for way in ("view", "memo", "catalog")] == [1, 1, 1]
     connection.send("GET", f"/v1/catalog/nodes?index={index}", headers=headers)
     await until(lambda: world.blocked == 1)
-    assert world.role.door.parking._lots
+    assert world.role.listener.parking._lots
 
 
 @pytest.mark.parametrize("target", [b"/v1/catalog/nodes", b"/v1/catalog/nodes?stale", b"/v1/kv/a"])
@@ -68,7 +68,7 @@ async def test_a_known_read_acts_for_the_default_token_of_now(world: World, monk
     tokens, get, connection = [], world.keys.find, await world.connect()
     monkeypatch.setattr(world.keys, "find", lambda *arguments: tokens.append(TOKEN.get()) or get(*arguments))
     for default in ("first", "second", ""):
-        monkeypatch.setattr(world.role.door.guard, "default_token", lambda default=default: default)
+        monkeypatch.setattr(world.role.listener.guard, "default_token", lambda default=default: default)
         await statuses(connection, b"GET /v1/kv/a HTTP/1.1\r\nHost: test\r\n\r\n")
     assert tokens == ["first"] * 3 + ["second"] * 3 + [""] * 3
 
@@ -121,7 +121,7 @@ async def test_a_streamed_body_is_received_only_as_fast_as_its_handler_reads(wor
     monkeypatch.setattr(world.snapshots, "restore", restore)
     connection = await world.connect()
     connection.send("PUT", "/v1/snapshot", bytes(length))
-    await until(lambda: any(not served.transport.is_reading() for served in world.role.door._connections))
+    await until(lambda: any(not served.transport.is_reading() for served in world.role.listener._connections))
     go_on.set()
     assert (await connection.receive()).status == 200
     assert sum(sizes) == length
@@ -136,7 +136,7 @@ async def test_trailers_of_a_streamed_body_have_a_limit(world: World) -> None:
 
 
 async def test_tokens_that_see_the_same_share_a_prepared_read_unless_it_checks_a_right(world: World) -> None:
-    router, numbers = world.role.door.router, iter(range(100))
+    router, numbers = world.role.listener.router, iter(range(100))
 
     def prepared(url: bytes, visible: str) -> object:
         head = router.head("GET", url, {})
@@ -154,7 +154,7 @@ async def test_a_request_in_the_log_of_a_failed_callback_has_no_token(world: Wor
     connection = await world.connect()
     connection.send("GET", f"/v1/catalog/nodes?index={index}&token=hush", headers={"X-Consul-Token": "hush"})
     await until(lambda: world.blocked == 1)
-    (cycle,) = (each._current for each in world.role.door._connections if each._current is not None)
+    (cycle,) = (each._current for each in world.role.listener._connections if each._current is not None)
     assert "hush" not in repr((cycle.start, cycle._view_read.start))
 
 

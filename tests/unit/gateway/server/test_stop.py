@@ -11,7 +11,7 @@ from ..conftest import World
 
 @pytest.mark.parametrize(("is_draining", "status"), [(False, 500), (True, 200)])
 async def test_a_stop_waits_for_idle_connections_but_not_for_blocking_queries(monkeypatch, is_draining, status):
-    monkeypatch.setattr("rostra.gateway.server.door.HAND_OVER_S", 3600.0)
+    monkeypatch.setattr("rostra.gateway.server.listener.HAND_OVER_S", 3600.0)
     world = World()
     world.drain_s = 3600.0
     await world.start()
@@ -24,7 +24,7 @@ async def test_a_stop_waits_for_idle_connections_but_not_for_blocking_queries(mo
     if is_draining:
         world.role.drain()
     stopping = asyncio.create_task(world.role.stop())
-    await until(lambda: world.role.door._awaited)
+    await until(lambda: world.role.listener._awaited)
     idle.send("GET", "/v1/catalog/services")
     assert (await idle.receive()).status == 200
 

@@ -25,7 +25,7 @@ def request_bytes(target: str) -> bytes:
 async def test_every_way_answers_the_same_bytes(world: World, seed: int) -> None:
     fill(world)
     rng = random.Random(seed)
-    door = world.role.door
+    listener = world.role.listener
     connection = await world.connect()
     for _ in range(60):
         target, dialect = random_target(rng), rng.choice([DIALECTS[0], rng.choice(DIALECTS)])
@@ -35,7 +35,7 @@ async def test_every_way_answers_the_same_bytes(world: World, seed: int) -> None
         connection.writer.write(request)
         (again,) = await read_responses(connection.reader, 1)
         assert parsed == again, request
-        assert parsed == await expected(door, dialect, "GET", target, [("Host", "test")]), request
+        assert parsed == await expected(listener, dialect, "GET", target, [("Host", "test")]), request
     assert world.answered_from("memo") > 5
     assert world.answered_from("view") > 5
 
@@ -67,14 +67,14 @@ async def test_a_write_is_answered_the_same_with_and_without_shortcuts(world: Wo
                 request = dialect.says("PUT", target, [("Host", "test")])
                 connection.writer.write(request)
                 (answer,) = await read_responses(connection.reader, 1)
-                assert answer == await expected(world.role.door, dialect, "PUT", target, [("Host", "test")]), request
+                assert answer == await expected(world.role.listener, dialect, "PUT", target, [("Host", "test")]), request
         for more in SENDERS:
             headers = [("Host", "test"), *more]
             lines = "".join(f"{name}: {value}\r\n" for name, value in headers)
             request = f"PUT {target} HTTP/1.1\r\n{lines}Content-Length: {len(body)}\r\n\r\n".encode() + body
             connection.writer.write(request)
             (answer,) = await read_responses(connection.reader, 1)
-            assert answer == await by_steps(world.role.door, target, "PUT", headers, body), request
+            assert answer == await by_steps(world.role.listener, target, "PUT", headers, body), request
             for byte in request:  # torn, and behind another that is under way
                 connection.writer.write(bytes((byte,)))
                 await asyncio.sleep(0)
@@ -155,7 +155,7 @@ async def test_heads_with_a_body_or_an_index_are_not_remembered(world: World) ->
         connection.writer.write(b"GET /v1/catalog/nodes HTTP/1.1\r\nHost: test\r\nContent-Length: 2\r\n\r\n{}")
         connection.writer.write(request_bytes("/v1/catalog/nodes?index=1"))
         await read_responses(connection.reader, 2)
-    assert not world.role.door.memo._heads
+    assert not world.role.listener.memo._heads
 
 
 async def test_the_memo_is_bounded(world: World) -> None:
@@ -163,7 +163,7 @@ async def test_the_memo_is_bounded(world: World) -> None:
     for number in range(1100):
         connection.writer.write(request_bytes(f"/v1/catalog/service/s{number}?stale"))
         await read_responses(connection.reader, 1)
-    assert 0 < len(world.role.door.memo._heads) <= 1024
+    assert 0 < len(world.role.listener.memo._heads) <= 1024
 
 
 async def test_a_client_that_never_repeats_itself_hardly_uses_the_memo_until_it_does(world: World) -> None:
@@ -175,7 +175,7 @@ async def test_a_client_that_never_repeats_itself_hardly_uses_the_memo_until_it_
 
     for number in range(2 * TRY_EVERY):
         await ask(number)
-    assert len(world.role.door.memo._headers) == MISSES + 1
+    assert len(world.role.listener.memo._headers) == MISSES + 1
     for _ in range(TRY_EVERY + 5):
         await ask(-1)
     assert world.answered_from("memo") == 5

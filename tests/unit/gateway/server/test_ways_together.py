@@ -58,7 +58,7 @@ async def random_request(world: World, rng: random.Random) -> Request:
         target = f"/v1/catalog/services?index={world.hub.state.applied_index}&wait=2ms"
     headers = [("Host", "test")] + ([("Accept-Encoding", "gzip")] if rng.random() < 0.3 else [])
     dialect = rng.choice([DIALECTS[0], rng.choice(DIALECTS)])
-    answer = await expected(world.role.door, dialect, method, target, headers)
+    answer = await expected(world.role.listener, dialect, method, target, headers)
     return Request(dialect.says(method, target, headers), answer)
 
 
@@ -146,4 +146,4 @@ async def test_each_client_gets_its_answers_byte_for_byte_whatever_the_others_do
         await asyncio.gather(*(client.run(temper) for client, temper in zip(clients, tempers, strict=True)))
     for client, temper in zip(clients, tempers, strict=True):
         assert temper == "vanishing" or client.compared == len(client._requests)
-    await until(lambda: not world.role.door.connections and not world.blocked and not world.role.door._tasks)
+    await until(lambda: not world.role.listener.connections and not world.blocked and not world.role.listener._tasks)

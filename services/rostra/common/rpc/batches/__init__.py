@@ -2,5 +2,5 @@
 
 ``limits``   the sizes that both sides keep to, and the calls that go first
 ``calling``  the caller's side: when a stream is open, and the calls on it
-``serving``  the door's side: runs each call with the door's own methods
+``serving``  the listener's side: runs each call with the listener's own methods
 """

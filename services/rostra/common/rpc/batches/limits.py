@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 MAX_CALLS: Final = 64
-"""In one message. A door starts them in one turn of its event loop."""
+"""In one message. A listener starts them in one turn of its event loop."""
 MAX_OPEN: Final = 1000
 """Calls in progress on one stream: as many as a connection has direct ones."""
 MAX_REQUEST_BYTES: Final = 8192

@@ -1,4 +1,4 @@
-"""BatchService: runs the calls of a batch with the methods of a door, behind all its rules. Each has a task, as a direct call has."""
+"""BatchService: runs the calls of a batch with the methods of a listener, behind all its rules. Each has a task, as a direct call has."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ RESULT_BYTES: Final = 128 * 1024
 MESSAGE_BYTES: Final = 512 * 1024
 """A message ends with the result that exceeds this."""
 MAX_RUNNING: Final = 10_000
-"""Calls in progress on all streams of a door: as many as it has direct ones."""
+"""Calls in progress on all streams of a listener: as many as it has direct ones."""
 TICKET_BYTES: Final = 16
 
 Metadata = tuple[tuple[str, Any], ...]
@@ -40,7 +40,7 @@ Metadata = tuple[tuple[str, Any], ...]
 
 def with_batches(handlers: Handlers, services: Collection[str]) -> Handlers:
     """The same methods, and BatchService for those of these services (full names) that take a single request. Pass the finished table of
-    a door: a rule that is added later does not apply in a batch."""
+    a listener: a rule that is added later does not apply in a batch."""
     carried = {path: each for path, each in handlers.methods.items() if path.split("/")[1] in services and not each.request_streaming}
     served = Handlers(handlers.methods)
     if carried:
@@ -57,7 +57,7 @@ class _Status(aio.AbortError):
 
 
 class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
-    """Serves BatchService at one door."""
+    """Serves BatchService at one listener."""
 
     def __init__(self, handlers: Handlers) -> None:
         self.methods = handlers.methods
@@ -104,8 +104,8 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
 class _Stream:
     """The calls of one stream. A call keeps its place until its result is sent, so a caller that does not read is not read either."""
 
-    def __init__(self, door: BatchServicer, context: Any) -> None:
-        self.door = door
+    def __init__(self, listener: BatchServicer, context: Any) -> None:
+        self.listener = listener
         self.context = context
         self._calls: dict[int, _Call] = {}
         self._results: deque[batch_pb2.CarriedResult] = deque()
@@ -122,7 +122,7 @@ class _Stream:
                 if (call := self._calls.get(number)) is not None:
                     call.task.cancel()
             await self._until_open(MAX_OPEN - len(request.calls))
-            await self.door.take_turn(len(request.calls))
+            await self.listener.take_turn(len(request.calls))
             for asked in request.calls:
                 if asked.number in self._calls:
                     raise BadRequest(f"call {asked.number} is still open", field="number")
@@ -172,7 +172,7 @@ class _Call:
     takes_long_errors = True
 
     def __init__(self, stream: _Stream, asked: batch_pb2.CarriedCall) -> None:
-        loop, door, path = asyncio.get_running_loop(), stream.door, asked.method
+        loop, listener, path = asyncio.get_running_loop(), stream.listener, asked.method
         self._stream = stream
         self._is_urgent = path in URGENT
         self._metadata = ((TOKEN_KEY, asked.token), (CLIENT_KEY, asked.client))
@@ -182,11 +182,11 @@ class _Call:
         """The answers behind those of the result."""
         self.status: _Status | None = _GIVEN_UP
         """None only when the method has ended well, so that a part of a list is never taken for the whole."""
-        self.task = loop.create_task(self._run(door.methods.get(path), asked.request, asked.trace))
+        self.task = loop.create_task(self._run(listener.methods.get(path), asked.request, asked.trace))
         self.task.add_done_callback(self._ended)
-        door.running += 1
+        listener.running += 1
         if self._deadline is not None:
-            door.deadlines.add(self, self._deadline)
+            listener.deadlines.add(self, self._deadline)
 
     def invocation_metadata(self) -> Metadata:
         return self._metadata
@@ -215,7 +215,7 @@ class _Call:
             self._finish(status.with_traceback(None))
         except PipeClosed:
             return
-        except Exception:  # the methods convert their errors, so this is a defect in a rule of the door
+        except Exception:  # the methods convert their errors, so this is a defect in a rule of the listener
             log.exception("rpc failed")
             self._finish(_Status(grpc.StatusCode.INTERNAL, "internal error"))
         else:
@@ -230,7 +230,7 @@ class _Call:
             raise _Status(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
         if len(data) + len(self._metadata[0][1]) + len(self._metadata[1][1]) > MAX_REQUEST_BYTES:
             raise _Status(grpc.StatusCode.INVALID_ARGUMENT, f"request: a call in a batch has at most {MAX_REQUEST_BYTES} bytes")
-        if self._stream.door.running > MAX_RUNNING:
+        if self._stream.listener.running > MAX_RUNNING:
             raise _Status(grpc.StatusCode.RESOURCE_EXHAUSTED, "Concurrent RPC limit exceeded!")
         request = handler.request_deserializer(data) if handler.request_deserializer else data
         encode = handler.response_serializer or bytes  # a method that is forwarded takes and returns bytes
@@ -256,7 +256,7 @@ class _Call:
         if self.rest is None:
             self.rest = Pipe(1)
             self._result.ticket = ticket = secrets.token_bytes(TICKET_BYTES)
-            self._stream.door.unfetched[ticket] = self
+            self._stream.listener.unfetched[ticket] = self
             self._stream.send(self._result, is_urgent=self._is_urgent)
         await self.rest.send(answer)
 
@@ -273,10 +273,10 @@ class _Call:
         self._stream.send(self._result, is_urgent=self._is_urgent)
 
     def _ended(self, _: object) -> None:
-        door = self._stream.door
-        door.running -= 1
-        door.deadlines.discard(self)
-        door.unfetched.pop(self._result.ticket, None)
+        listener = self._stream.listener
+        listener.running -= 1
+        listener.deadlines.discard(self)
+        listener.unfetched.pop(self._result.ticket, None)
         self._finish(_GIVEN_UP)  # a method is also cancelled if the channel closes on which it has passed the call on
         self._stream.forget(self._result.number)
 

@@ -99,9 +99,9 @@ async def test_a_body_in_chunks_is_taken_too_and_the_connection_goes_on(world: W
 async def test_a_client_that_goes_in_the_middle_restores_nothing(world: World) -> None:
     connection = await world.connect()
     connection.writer.write(b"PUT /v1/snapshot HTTP/1.1\r\nHost: test\r\nContent-Length: 1000000\r\n\r\n" + LARGE[:1000])
-    await until(lambda: world.role.door.connections == 1)
+    await until(lambda: world.role.listener.connections == 1)
     connection.writer.close()
-    await until(lambda: world.role.door.connections == 0)
+    await until(lambda: world.role.listener.connections == 0)
     assert world.snapshots.restored == b""
 
 
@@ -122,9 +122,9 @@ async def test_a_body_that_stops_coming_is_given_up() -> None:
     await world.start(GatewaySettings(limits=Limits(body_timeout_s=0.0)))
     connection = await world.connect()
     connection.send("PUT", "/v1/snapshot", headers={"Content-Length": "1000000"})
-    await until(lambda: world.role.door.connections == 1)
+    await until(lambda: world.role.listener.connections == 1)
     while not connection.reader.at_eof():
-        world.role.door.sweep()
+        world.role.listener.sweep()
         await asyncio.sleep(0)
         if connection.reader._buffer:
             break

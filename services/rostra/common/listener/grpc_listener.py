@@ -1,7 +1,7 @@
 """Doors: the listeners on which a process serves gRPC methods, on TCP addresses or unix sockets (docs/design/doors.md).
 
-Every door also serves ``grpc.health.v1`` and reflection. A health check without a service name tells whether the process is alive. With the
-full name of a service, it asks the role of that service whether it is ready.
+Every listener also serves ``grpc.health.v1`` and reflection. A health check without a service name tells whether the process is alive. With
+the full name of a service, it asks the role of that service whether it is ready.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class LateOpener(Protocol):
     async def close(self) -> None: ...
 
 
-class Door:
+class GrpcListener:
     """A gRPC server. ``name`` is for operators, for example "gRPC port" or "role API"."""
 
     def __init__(
@@ -142,7 +142,7 @@ class Door:
         """A running server cannot add an address, so each one that opens late has its own."""
 
     async def start(self) -> None:
-        """Opens the listeners. Raises a ``RostraError`` that names the door and the address if an address is in use."""
+        """Opens the listeners. Raises a ``RostraError`` that names the listener and the address if an address is in use."""
         self._servers.append(server := self._new_server())
         for address in self.addresses:
             if address.startswith(f"{ALL_IPV4}:") and f"[::]{address.removeprefix(ALL_IPV4)}" in self.addresses:
@@ -166,7 +166,7 @@ class Door:
 
     async def stop(self) -> None:
         """Accepts no new calls, and closes. Single calls that have begun get ``FINISH_S`` to end, streams ``STOP_GRACE_S``. If the caller
-        is cancelled, the door closes immediately."""
+        is cancelled, the listener closes immediately."""
         if self._if_taken is not None:
             await self._if_taken.close()
         if not self._servers:
@@ -266,7 +266,7 @@ def _milliseconds(seconds: float) -> int:
     return min(int(seconds * 1000), 2**31 - 1)
 
 
-def _refuse_taken_port(door: str, address: str) -> None:
+def _refuse_taken_port(listener: str, address: str) -> None:
     """Raises an error with the reason if the port cannot be bound. gRPC only reports that binding failed."""
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
@@ -276,7 +276,7 @@ def _refuse_taken_port(door: str, address: str) -> None:
         try:
             probe.bind((host, int(port)))
         except OSError as error:
-            raise refusal(door, address, error) from None
+            raise refusal(listener, address, error) from None
 
 
 class _Table(grpc.GenericRpcHandler):

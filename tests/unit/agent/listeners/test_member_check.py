@@ -1,4 +1,4 @@
-"""A door of a cluster with admission, with real connections and a real catalog."""
+"""A listener of a cluster with admission, with real connections and a real catalog."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ import pytest
 from grpc import aio
 from prometheus_client import REGISTRY
 
-from rostra.agent.doors.member_check import MemberCheck
+from rostra.agent.listeners.member_check import MemberCheck
 from rostra.agent.tls.authority import KeyPair, certify, key_digest, make_authority, make_key, public_part, read_public_key
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.credentials import server_credentials
 from rostra.agent.tls.material import utc_now
 from rostra.catalog.authorization.access_control import AccessSettings
-from rostra.common.listener.doors import Door
-from rostra.common.listener.who_may_call import Listener
+from rostra.common.listener.grpc_listener import GrpcListener
+from rostra.common.listener.who_may_call import ListenerKind
 from rostra.common.model.access import AccessKind, AdmitNode, Membership, NodeIdentity, RemoveAccess, Token
 from rostra.common.model.admission import LINK_HOST, NODE_URI, node_accessor
 from rostra.common.rpc.channels import connect
@@ -68,7 +68,10 @@ class Port:
         }
         check = MemberCheck(self._certificates, SERVER, self._ask, look_s=0.01)
         credentials = server_credentials(self._certificates, ask_clients=True)
-        for part in (check, Door("door", [self._address], check.before(Handlers(methods), Listener.SERVER_PORT), {}, credentials)):
+        for part in (
+            check,
+            GrpcListener("door", [self._address], check.before(Handlers(methods), ListenerKind.SERVER_PORT), {}, credentials),
+        ):
             await part.start()
             self._stack.push_async_callback(part.stop)
 
@@ -156,7 +159,7 @@ async def test_the_key_of_a_link_never_counts_as_that_of_a_node(port: Port) -> N
     await port.admit("link-east", link, is_link=True)
     assert "read-only" in str(await refusal(await port.connect(link)))
     assert "revoked" in str(await refusal(await port.connect(certificate(NEW, LINK_HOST, "link-east"))))
-    for node in ("link-east", ""):  # the claims of a door of version 0.6
+    for node in ("link-east", ""):  # the claims of a listener of version 0.6
         assert isinstance(await refusal(await port.connect(certificate(NEW, CLIENT, node, link.key))), PermissionDenied)
 
 

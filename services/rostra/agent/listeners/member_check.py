@@ -1,4 +1,5 @@
-"""In a cluster with admission, a door serves only members, and ends the calls of a node that is removed (docs/design/doors.md#members)."""
+"""In a cluster with admission, a listener serves only members, and ends the calls of a node that is removed
+(docs/design/doors.md#members)."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.peer_names import has_name
 from rostra.common.listener.gate import Refusals
 from rostra.common.listener.link_rules import LINK_METHODS, ONLY_DISCOVERY, REVOKED
-from rostra.common.listener.who_may_call import Listener
+from rostra.common.listener.who_may_call import ListenerKind
 from rostra.common.model.admission import LINK_HOST, MAX_CLAIMS, NODE_URI
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import LINK, LinkMark
@@ -84,7 +85,7 @@ class MemberCheck:
         if self._watch is not None:
             self._watch.cancel()
 
-    def before(self, handlers: Handlers, listener: Listener, for_links: Callable[[], Handlers] | None = None) -> Handlers:
+    def before(self, handlers: Handlers, listener: ListenerKind, for_links: Callable[[], Handlers] | None = None) -> Handlers:
         """The same methods, for members only. ``for_links`` returns the methods that a linked cluster gets instead; None: it gets none."""
         refusals = Refusals(listener)
         return Handlers({path: self._before(path, handler, refusals, for_links) for path, handler in handlers.methods.items()})
@@ -137,7 +138,7 @@ class MemberCheck:
             """Writes instead of yielding, so that the call also ends while its caller does not read."""
             await serve(request, context)
             return
-            yield  # type: ignore[unreachable] # the door takes a stream for a generator
+            yield  # type: ignore[unreachable] # the listener takes a stream for a generator
 
         return with_behaviour(handler, serve, stream)
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from rostra.agent.context import ProcessContext
-from rostra.agent.doors.rights import DoorRights
+from rostra.agent.listeners.rights import ListenerAuthorizer
 from rostra.common.access.levels import Level, Resource
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.listener.gate import Judges, Standing, guarded
-from rostra.common.listener.who_may_call import Listener, Only, Peer, Right, offered
+from rostra.common.listener.who_may_call import ListenerKind, Only, Peer, Right, offered
 from rostra.common.rpc.handlers import Handlers
 from rostra.config.layouts.dev_node import ACL_MARKER
 
@@ -21,7 +21,7 @@ READ_NODES: Final = Right(Resource.NODE, Level.READ)
 MANAGE: Final = Right(Resource.ACL, Level.WRITE)
 
 
-def dev_port_methods(process: ProcessContext, rights: DoorRights) -> Handlers:
+def dev_port_methods(process: ProcessContext, rights: ListenerAuthorizer) -> Handlers:
     """Returns the guarded methods. ``rights`` also detects the ACLs of a cluster that this node has joined."""
     assert process.path is not None
     marker, handlers = process.path / ACL_MARKER, process.wiring.handlers
@@ -29,8 +29,8 @@ def dev_port_methods(process: ProcessContext, rights: DoorRights) -> Handlers:
     async def standing(peer: Peer, context: Any) -> Standing:
         return Standing.NO if rights.is_on or await on_disk(marker.exists) else Standing.FOR_NOW
 
-    rows = dict(offered(Listener.ROLE_DOOR))
+    rows = dict(offered(ListenerKind.ROLE_DOOR))
     for path, handler in handlers.methods.items():
         if isinstance(who := rows.get(path), Only) and who.or_token is None and not handler.stream_stream:
             rows[path] = Only(who.peer, READ_NODES if who.peer is Peer.AGENT else MANAGE)
-    return guarded(handlers, Listener.ROLE_DOOR, Judges(standing, DoorRights(process, is_known_on=True)), rows)
+    return guarded(handlers, ListenerKind.ROLE_DOOR, Judges(standing, ListenerAuthorizer(process, is_known_on=True)), rows)

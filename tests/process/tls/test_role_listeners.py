@@ -1,4 +1,4 @@
-"""Role doors on TCP: a node in two processes whose roles meet over mutual TLS."""
+"""Role listeners on TCP: a node in two processes whose roles meet over mutual TLS."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ def test_a_node_in_two_processes_meets_over_tls_and_nobody_else_gets_in(names: s
     core = [*split.commands["core"], pki.block("internal_rpc", more=more)]
     edge = [*split.commands["edge"], pki.block("internal_rpc", "client", more), "-datacenter=dc1"]
     split.commands = {"core": core, "edge": edge}
-    door = next(flag for flag in core if flag.startswith("-grpc-addr=")).removeprefix("-grpc-addr=")
+    listener = next(flag for flag in core if flag.startswith("-grpc-addr=")).removeprefix("-grpc-addr=")
     try:
         split.start()
         assert split.api.get("/v1/catalog/nodes").status_code == 200
-        assert is_let_in(door, shown_by(pki))
-        assert not is_let_in(door, None)
-        assert not is_let_in(door, grpc.ssl_channel_credentials(pki.ca_file.read_bytes()))
-        assert not is_let_in(door, shown_by(stranger, ca=pki))
+        assert is_let_in(listener, shown_by(pki))
+        assert not is_let_in(listener, None)
+        assert not is_let_in(listener, grpc.ssl_channel_credentials(pki.ca_file.read_bytes()))
+        assert not is_let_in(listener, shown_by(stranger, ca=pki))
         assert "neither encrypted" not in split.output
     finally:
         split.stop()

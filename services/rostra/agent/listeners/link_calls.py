@@ -25,7 +25,7 @@ def forwarding_marks(channel: grpc.aio.Channel, limit_s: float) -> Handlers:
 
 
 def taking_marks(for_links: Handlers, may_mark: Callable[[Any], bool]) -> Handlers:
-    """Returns the methods for marked calls at the catalog's role door. ``may_mark`` judges the context of a call."""
+    """Returns the methods for marked calls at the catalog's role listener. ``may_mark`` judges the context of a call."""
     return Handlers({path: _taking_mark(path, handler, may_mark) for path, handler in for_links.methods.items()})
 
 

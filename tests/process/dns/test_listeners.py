@@ -1,4 +1,4 @@
-"""DNS by other doors than port 8600, and settings that change while an agent runs."""
+"""DNS by other listeners than port 8600, and settings that change while an agent runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tokens at the server port and at role doors. Consensus and gossip know no tokens, so the door asks a catalog."""
+"""Tokens at the server port and at role listeners. Consensus and gossip know no tokens, so the listener asks a catalog."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def ask_catalog(process: ProcessContext, ask: Callable[[aio.Channel], Awai
     return await ask_in_turn(addresses, ask_at, NoServers())
 
 
-class DoorRights:
+class ListenerAuthorizer:
     """Implements ``TokenRights``. Access control is on if this process or its catalog has it, so that a consensus process without the
     ``acl`` block does not open the cluster. Such a process watches its catalog between ``start`` and ``stop``."""
 

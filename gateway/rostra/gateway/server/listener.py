@@ -1,4 +1,4 @@
-"""The HTTP door: the state that all connections share, and their orderly end."""
+"""The HTTP listener: the state that all connections share, and their orderly end."""
 
 from __future__ import annotations
 
@@ -40,11 +40,11 @@ SWEEP_AT_ONCE: Final = 1000
 HAND_OVER_S: Final = 1.0
 """In place of ``drain_s``, if another gateway serves the port meanwhile."""
 STOP_S: Final = 5.0
-"""How long answers in progress may take when the door closes."""
+"""How long answers in progress may take when the listener closes."""
 
 
 class Member(Protocol):
-    """The part of a connection that the door uses."""
+    """The part of a connection that the listener uses."""
 
     peer: str
     use: Use
@@ -60,7 +60,7 @@ class Member(Protocol):
     def give_up(self) -> None: ...
 
 
-class Door:
+class HttpListener:
     """All connections and their shared state. ``stop`` lets answers in progress finish within ``STOP_S``."""
 
     def __init__(
@@ -132,7 +132,7 @@ class Door:
             step()
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        """Starts a task that the door owns. It is cancelled when the door closes."""
+        """Starts a task that the listener owns. It is cancelled when the listener closes."""
         task = asyncio.get_running_loop().create_task(work, name="gateway request")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rostra.agent.context import ProcessContext, Service
 from rostra.agent.control import Control
-from rostra.agent.process import Door as ProcessDoor
+from rostra.agent.process import Listener as ProcessListener
 from rostra.agent.tls.connector import CertificateNames
-from rostra.agent.tls.credentials import door_credentials
+from rostra.agent.tls.credentials import listener_credentials
 from rostra.common.listener.addressee import Recipient
-from rostra.common.listener.doors import KEEPALIVE_S, Door, PortLimits
 from rostra.common.listener.gate import Judges, Standing, guarded
+from rostra.common.listener.grpc_listener import KEEPALIVE_S, GrpcListener, PortLimits
 from rostra.common.listener.rated_methods import with_rates
-from rostra.common.listener.who_may_call import SERVICES_OF, Listener, Peer
+from rostra.common.listener.who_may_call import SERVICES_OF, ListenerKind, Peer
 from rostra.common.model.addresses import host_port
 from rostra.common.model.servers import cluster_tag
 from rostra.common.rpc.batches.serving import with_batches
@@ -32,7 +32,7 @@ from rostra.config.roles import CLIENT_ROLES
 from rostra.config.values import ALL_ROLES
 
 if TYPE_CHECKING:
-    from rostra.agent.doors.rights import DoorRights
+    from rostra.agent.listeners.rights import ListenerAuthorizer
     from rostra.agent.tls.peer_names import PeerNames
     from rostra.catalog.role import CatalogRole
     from rostra.consensus.etcd.role import EtcdRole
@@ -45,19 +45,19 @@ log = logging.getLogger("rostra.agent")
 ROLE_API: Final = "role API"
 ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
 ROLE_KEEPALIVE_S: Final = (VANISHED_S, VANISHED_S)
-"""For the role door of consensus. A catalog that has moved cannot attach until the stream from its old host has ended."""
+"""For the role listener of consensus. A catalog that has moved cannot attach until the stream from its old host has ended."""
 LinkMethods = Callable[[], Handlers] | None
 """Returns the methods that the catalog serves to linked clusters. None if it runs in another process."""
 
 
-def build_doors(
+def build_listeners(
     process: ProcessContext,
     control: Control,
     readiness: Readiness,
     consensus: Service[ConsensusRole | EtcdRole] | None,
     catalog: Service[CatalogRole] | None,
     hub: Hub | None,
-) -> Iterator[ProcessDoor]:
+) -> Iterator[ProcessListener]:
     """Yields the listeners in order of start: the TCP ports, the sockets in the data directory, and the metrics port."""
     settings, roles = process.settings, process.settings.roles
     link_methods = cache(partial(catalog.role.link_methods, catalog.handlers, settings.limits.max_link_calls)) if catalog else None
@@ -68,11 +68,11 @@ def build_doors(
 
     recipient = Recipient(process.identity, roles.run, roles.observer, cluster)
     if consensus or roles.dev_addr or roles.grpc_addr:
-        yield from _tcp_doors(process, control, readiness, consensus, catalog, hub, link_methods, recipient)
+        yield from _tcp_listeners(process, control, readiness, consensus, catalog, hub, link_methods, recipient)
     if process.directory is not None:
         sockets = [process.directory.socket(role) for role in roles.run]
         marked = _for_marks(process, link_methods, lambda context: True)  # the file mode protects the sockets
-        yield Door(ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, marked=marked)
+        yield GrpcListener(ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, marked=marked)
     if address := settings.telemetry.metrics_addr:
         from rostra.agent.node.metrics_port import MetricsPort
 
@@ -82,7 +82,7 @@ def build_doors(
         yield MetricsPort(address, control.node.own.parts, control.node, engine, may_share=not is_whole, disconnection=disconnection)
 
 
-def _tcp_doors(
+def _tcp_listeners(
     process: ProcessContext,
     control: Control,
     readiness: Readiness,
@@ -91,45 +91,51 @@ def _tcp_doors(
     hub: Hub | None,
     link_methods: LinkMethods,
     recipient: Recipient,
-) -> Iterator[ProcessDoor]:
+) -> Iterator[ProcessListener]:
     """Yields the server port, ``-grpc-addr`` and the port of ``-dev``, after the checks that they share."""
-    from rostra.agent.doors.rights import DoorRights, ask_catalog
+    from rostra.agent.listeners.rights import ListenerAuthorizer, ask_catalog
     from rostra.agent.tls.peer_names import PeerNames
     from rostra.views.access.senders import CachedSenders, ResolvedSenders
 
     settings, roles, identity = process.settings, process.settings.roles, process.identity
     expected = CertificateNames.of(identity.datacenter, settings.dns.domain)
     names, own, members = PeerNames(process.wiring.certificates, expected), process.wiring.certificates.internal_rpc, None
-    yield (rights := DoorRights(process, lambda: bool(catalog and catalog.role.access.refusal)))
+    yield (rights := ListenerAuthorizer(process, lambda: bool(catalog and catalog.role.access.refusal)))
     has_strangers = rights.is_on and not (own is not None and own.settings.verify_incoming)
     senders = CachedSenders(hub.callers) if hub else ResolvedSenders(rights.resolve)
     limits = partial(PortLimits, handshake_timeout_s=settings.limits.rpc_handshake_timeout_s, senders=senders if has_strangers else None)
     if settings.admission.is_on and own is not None:
-        from rostra.agent.doors.member_check import MemberCheck
+        from rostra.agent.listeners.member_check import MemberCheck
 
         yield (members := MemberCheck(own, expected.server, partial(ask_catalog, process)))
     if consensus and settings.ports.server > 0:
         address = host_port(host_for_agents(settings.addresses.bind, settings, identity), settings.ports.server)
         served = _for_agents(process, _server_port(process, control, consensus.role, names, rights))
         if members is not None:
-            served = members.before(served, Listener.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
+            served = members.before(served, ListenerKind.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
         server = Recipient(identity, ("gossip", "consensus", "catalog"), cluster=recipient.cluster)
-        yield Door(
-            Listener.SERVER_PORT.value, [address], served, readiness, door_credentials(own), recipient=server, limits=limits("server")
+        yield GrpcListener(
+            ListenerKind.SERVER_PORT.value,
+            [address],
+            served,
+            readiness,
+            listener_credentials(own),
+            recipient=server,
+            limits=limits("server"),
         )
-    role_ports = {roles.grpc_addr: _role_door_on_tcp(process, names, rights)} if roles.grpc_addr else {}
+    role_ports = {roles.grpc_addr: _role_listener_on_tcp(process, names, rights)} if roles.grpc_addr else {}
     if has_dev_port := bool(roles.dev_addr) and process.directory is not None:
-        from rostra.agent.doors.dev_port import dev_port_methods
+        from rostra.agent.listeners.dev_port import dev_port_methods
 
         role_ports[roles.dev_addr] = dev_port_methods(process, rights)
-    guard = partial(members.before, listener=Listener.ROLE_DOOR) if members else None
+    guard = partial(members.before, listener=ListenerKind.ROLE_DOOR) if members else None
     for address, handlers in role_ports.items():
-        yield Door(
+        yield GrpcListener(
             ROLE_API,
             [address],
             guard(_for_agents(process, handlers)) if guard else _for_agents(process, handlers),
             readiness,
-            door_credentials(own),
+            listener_credentials(own),
             if_taken=TakenPorts() if has_dev_port else None,
             ports=process.ports("dns"),  # a second DNS process shares this port too
             limits=limits("grpc_addr" if address == roles.grpc_addr else "dev"),
@@ -150,10 +156,10 @@ def _disconnection(control: Control, hub: Hub | None, engine: Engine | None) -> 
 
 
 def _server_port(
-    process: ProcessContext, control: Control, consensus: ConsensusRole | EtcdRole, names: PeerNames, rights: DoorRights
+    process: ProcessContext, control: Control, consensus: ConsensusRole | EtcdRole, names: PeerNames, rights: ListenerAuthorizer
 ) -> Handlers:
     """Returns the methods of port 8300. Calls for a catalog in another process are forwarded, so every server offers one."""
-    from rostra.agent.doors.operators_servicer import OperatorsByCatalog
+    from rostra.agent.listeners.operators_servicer import OperatorsByCatalog
     from rostra.agent.node.server_roles import ServerRoles
     from rostra.v1 import consensus_pb2_grpc, processes_pb2_grpc
 
@@ -186,10 +192,10 @@ def _server_port(
             "servers: it gets all tokens, and can write to the log",
             extra={"advice": ADVICE},
         )
-    return guarded(handlers, Listener.SERVER_PORT, Judges(standing, rights, for_tokens))
+    return guarded(handlers, ListenerKind.SERVER_PORT, Judges(standing, rights, for_tokens))
 
 
-def _role_door_on_tcp(process: ProcessContext, names: PeerNames, rights: DoorRights) -> Handlers:
+def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, rights: ListenerAuthorizer) -> Handlers:
     """Returns the methods of ``-grpc-addr``. Its callers have no tickets, so only certificates can authenticate them."""
     address = process.settings.roles.grpc_addr
 
@@ -208,12 +214,12 @@ def _role_door_on_tcp(process: ProcessContext, names: PeerNames, rights: DoorRig
             "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
-    return guarded(process.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))
+    return guarded(process.wiring.handlers, ListenerKind.ROLE_DOOR, Judges(standing, rights))
 
 
 def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:
     """The methods that the server port serves to linked clusters."""
-    from rostra.agent.doors.link_calls import forwarding_marks
+    from rostra.agent.listeners.link_calls import forwarding_marks
 
     if link_methods is not None:
         methods = link_methods()
@@ -228,12 +234,12 @@ def _for_marks(
     may_mark: Callable[[Any], bool],
     guard: Callable[[Handlers], Handlers] = lambda methods: methods,
 ) -> LinkMethods:
-    """The methods of a role door for the calls of links that a server port forwards. They are built at the first such call."""
+    """The methods of a role listener for the calls of links that a server port forwards. They are built at the first such call."""
     if link_methods is None:
         return None
 
     def build() -> Handlers:
-        from rostra.agent.doors.link_calls import taking_marks
+        from rostra.agent.listeners.link_calls import taking_marks
 
         return guard(taking_marks(with_rates(link_methods(), process.rates, for_clients=False), may_mark))
 
@@ -241,7 +247,7 @@ def _for_marks(
 
 
 def _may_mark(process: ProcessContext, names: PeerNames, context: Any) -> bool:
-    """Whether the caller of a role door on TCP is a server."""
+    """Whether the caller of a role listener on TCP is a server."""
     properties = context.auth_context()
     return names.has_own_key(properties) if process.settings.admission.node_key else names.proves(Peer.SERVER, properties)
 
