@@ -214,14 +214,14 @@ def _route(route: Route) -> Sequence[str]:
     own = list(map(code, route.parameters))
     if set(READ_PARAMETERS) <= set(route.parameters):
         own = ["*reading*", *(code(name) for name in route.parameters if name not in READ_PARAMETERS)]
-    return code(f"{route.method} {route.path}"), cell(route.summary), " ".join(own), " ".join(map(code, fields)), _rights(route)
+    return code(f"{route.method} {route.path}"), cell(route.summary), " ".join(own), " ".join(map(code, fields)), _permissions(route)
 
 
-def _rights(route: Route) -> str:
-    rights = route.rights
-    needed = [code(f"{right.resource}:{right.level.word}") for right in rights if not right.hides]
-    hiding = [code(f"{right.resource}:{right.level.word}") for right in rights if right.hides]
-    text = (" or " if any(right.either for right in rights) else " ").join(needed)
+def _permissions(route: Route) -> str:
+    permissions = route.permissions
+    needed = [code(f"{right.resource}:{right.level.word}") for right in permissions if not right.hides]
+    hiding = [code(f"{right.resource}:{right.level.word}") for right in permissions if right.hides]
+    text = (" or " if any(right.either for right in permissions) else " ").join(needed)
     return f"{text} ({' '.join(hiding)})".lstrip() if hiding else text
 
 

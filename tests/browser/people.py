@@ -1,4 +1,4 @@
-"""People who log in at a real provider, and their rights."""
+"""People who log in at a real provider, and their permissions."""
 
 from __future__ import annotations
 

@@ -70,7 +70,7 @@ def test_a_pasted_link_is_a_login_page_and_then_opens_with_the_menu_of_the_token
     expect(page.get_by_role("heading", level=1)).to_have_text("Login")
 
 
-def test_unknown_rights_hide_no_page(visitor: Visitor) -> None:
+def test_unknown_permissions_hide_no_page(visitor: Visitor) -> None:
     visitor.allow("status of 500")
     visitor.page.route("**/v1/console/rights*", lambda route: route.fulfill(status=500, body="No cluster leader"))
     for path in ("dc1/kv/", "dc1/locks", "dc1/services"):

@@ -185,7 +185,7 @@ def test_a_machine_that_is_removed_while_it_runs_gets_no_secret(visitor: Visitor
     assert "revoked" in desk.start(f"-invite={old_invitation}").refusal()
 
 
-def test_a_token_gets_only_the_sections_and_buttons_of_its_rights(visitor: Visitor, cluster: Cluster) -> None:
+def test_a_token_gets_only_the_sections_and_buttons_of_its_permissions(visitor: Visitor, cluster: Cluster) -> None:
     main, api = visitor.page.locator("main"), cluster.server.api
     for name, rules, tables, buttons in (
         ("auditors", 'acl = "read"', ["Members", "Invitations"], set()),

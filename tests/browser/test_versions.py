@@ -85,7 +85,7 @@ def test_a_restore_has_the_bytes_and_flags_and_overwrites_nothing_unseen(visitor
     assert (stored.value("shop/a//b?"), stored.flags("shop/a//b?")) == (b"\xff\0", flags)
 
 
-def test_a_button_stays_what_it_is_when_the_rights_bring_another(visitor: Visitor) -> None:
+def test_a_button_stays_what_it_is_when_the_permissions_bring_another(visitor: Visitor) -> None:
     use(visitor, MANAGEMENT)
     page, held = visitor.page, []
     page.route("**/v1/internal/acl/authorize*", held.append)

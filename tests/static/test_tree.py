@@ -29,7 +29,7 @@ CORES = {
     "console/impact console/locks console/overview console/rows console/window topics/watched_keys topics/publisher streams/watch_stream "
     "driver/state_age "
     "serving/key_reads serving/transaction_reads queries/results authorization/access_reads "
-    "selection/pages selection/selector selection/sieve authorization/command_rights sessions/timers backup/retention "
+    "selection/pages selection/selector selection/sieve authorization/command_permissions sessions/timers backup/retention "
     "sessions/timer_queue agentless/timers",
     "dns": "core/*",
     "local": "core event_buffer external/core external/rules external/share refusals spellings tags/overrides",

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from rostra.common.listener.rates import Operation
-from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import LARGE_BODY, TEXT_TYPE, Rated, Route, Table
 from rostra.gateway.console.parameters import KINDS, ORDERS, STATES
 from rostra.gateway.http.answer import VARY, Answer, json_answer
@@ -199,7 +199,7 @@ class Pages:
         self._document = b""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, "GET", rights=NO_RIGHTS, rated=Rated.NEVER)
+        route = partial(Route, "GET", permissions=NO_PERMISSIONS, rated=Rated.NEVER)
         return [
             route("/", "Lists the endpoints, as a web page. Browsers get the console if it is enabled.", partial(self.front, "."),
                   answers=(HTML_TYPE,)),

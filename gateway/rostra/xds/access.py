@@ -25,10 +25,10 @@ class Access:
 
     def refusal(self, token: str, service: str) -> str:
         """Why the token can find no instance of the service; empty if it can. The answer does not depend on whether the service exists."""
-        rights = self._callers.rights_now(token or self._for_dns())
-        if rights is None:
+        permissions = self._callers.permissions_now(token or self._for_dns())
+        if permissions is None:
             return ""
-        caller = rights.caller
+        caller = permissions.caller
         if not caller.allows(Resource.SERVICE, Level.READ, service) and not _reads_another_spelling(caller, service):
             return caller.refusal(Resource.SERVICE, Level.READ, service)
         if caller.permissions[Resource.NODE].highest().level < Level.READ and not caller.allows(Resource.NODE, Level.READ):

@@ -194,7 +194,7 @@ class Assignments(Part):
         while True:
             reading = await self._wait(key, shared, reader, topic)
             if not reading.views[0].history:
-                continue  # the view was dropped since, because the rights of the token have changed
+                continue  # the view was dropped since, because the permissions of the token have changed
             shared.seen, started = self._state(key, topic, reading), clock()
             if isinstance(shared.seen, str) and shared.seen:
                 await _refuse(shared, key, shared.seen)

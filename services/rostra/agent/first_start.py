@@ -115,6 +115,6 @@ async def _wait_for_leader(hub: Hub, limit: Coroutine[None, None, None]) -> None
 async def _wait_for_token(hub: Hub, secret: str) -> None:
     while True:
         with suppress(RostraError):
-            await hub.callers.rights(secret)
+            await hub.callers.permissions(secret)
             return
         await asyncio.sleep(LOOK_S)

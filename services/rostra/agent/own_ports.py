@@ -86,7 +86,7 @@ def is_in_use(port: Port) -> bool:
 
 
 def _is_closed(port: Port) -> bool:
-    """Whether the port could be bound again, or its address is gone. A lack of descriptors or of rights says nothing about it."""
+    """Whether the port could be bound again, or its address is gone. A lack of descriptors or of permissions says nothing about it."""
     return bind_error(port.host, port.number, port.kind) in (0, errno.EADDRNOTAVAIL)
 
 

@@ -79,7 +79,7 @@ class Api:
     ``doing`` completes the sentence "Error ..." of whatever goes wrong; one that begins with a capital letter is the whole sentence.
     ``path`` begins with ``/v1/`` and is escaped by ``path_of``.
     Raises ``Unavailable`` when the agent cannot be reached, ``Refused`` when it says no, ``BadRequest`` for flags that make no sense.
-    One line on standard error tells of an answer that rights have emptied. With ``prints_lists``, also of one that may be incomplete.
+    One line on standard error tells of an answer that permissions have emptied. With ``prints_lists``, also of one that may be incomplete.
     """
 
     def __init__(self, options: Namespace, environ: Mapping[str, str] = os.environ, *, prints_lists: bool = False) -> None:

@@ -109,7 +109,7 @@ class Http:
     ) -> Answer:
         """The answer, if its status is among the ``accepted``; else raises what ``rostra.client.errors`` says. ``path`` is made by
         ``path_of`` or ``path_of_key``. ``timeout`` is for all tries together. A blocking query is tried once: after a lost connection, its
-        index may mean nothing to the agent. ``warns``: of a list that rights have filtered, once for each path."""
+        index may mean nothing to the agent. ``warns``: of a list that permissions have filtered, once for each path."""
         scope = {"dc": self._settings.datacenter} if self._settings.datacenter else {}
         text = urlencode({**scope, **(query or {})}, doseq=True)
         call = _Call(method, self._agent.prefix + path + (f"?{text}" if text else ""), body)

@@ -66,7 +66,7 @@ class Readers(Struct, frozen=True):
 
 class Explainer:
     """Explains the instances that the caller may see. ``responder`` answers questions about this datacenter, ``responder_for`` returns the
-    responder of another one. Answers read ``for_answers``; ``for_callers`` reads with the rights of the caller."""
+    responder of another one. Answers read ``for_answers``; ``for_callers`` reads with the permissions of the caller."""
 
     def __init__(self, responder: Responder, responder_for: Callable[[str], Responder], for_answers: Readers, for_callers: Readers) -> None:
         self._responder = responder

@@ -162,7 +162,7 @@ class Responder:
 
     def _told(self, waiting: _Waiting, missing: MissingView, result: Reading | RostraError | None) -> None:
         """Answers from the records that a server has sent. An answer that needs more goes on in a task."""
-        if result is None:  # the rights of the token have changed
+        if result is None:  # the permissions of the token have changed
             self._start_task(waiting, {})
             return
         message, transport, client = waiting.message, waiting.transport, waiting.client

@@ -55,9 +55,9 @@ class DnsRole:
         knows_token: Callable[[], bool] = lambda: True,
         first_lookups: FirstLookups | None = None,
     ) -> None:
-        """``near`` has the distances for the setting ``nearest_first``. ``for_callers`` reads with the rights of the token that the present
-        task acts for; None: all may see what the role sees. Without ``queries``, names of prepared queries do not exist.
-        ``knows_token`` returns whether the rights of the token of ``reader`` are known."""
+        """``near`` has the distances for the setting ``nearest_first``. ``for_callers`` reads with the permissions of the token that the
+        present task acts for; None: all may see what the role sees. Without ``queries``, names of prepared queries do not exist.
+        ``knows_token`` returns whether the permissions of the token of ``reader`` are known."""
         self._knows_token = knows_token
         self._queries = queries
         self._near = near
@@ -141,7 +141,7 @@ class DnsRole:
         return found[1]
 
     async def _stay_ready(self) -> None:
-        """The rights of the token are dropped when the log is put back. A question would fetch them again, but a load balancer sends
+        """The permissions of the token are dropped when the log is put back. A question would fetch them again, but a load balancer sends
         none to a role that is not ready."""
         await self._catch_up()
         while True:

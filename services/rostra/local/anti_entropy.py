@@ -266,7 +266,7 @@ class AntiEntropy:
     def refused(self, step: Step, now: float, jitter: float = 1.0, error: str = "") -> bool:
         """Records that the catalog refused the step. Its entries are sent again after they change, or after a pause. Returns whether this
         is news, and not the refusal of the same entry again. If the catalog may have an older state of a refused service, its checks stay
-        due: on their own they need fewer rights."""
+        due: on their own they need fewer permissions."""
         is_news, service = False, step.command.service if isinstance(step.command, Registration) else None
         for key, value in step.leaves.items():
             here = self._here(key)
@@ -279,8 +279,8 @@ class AntiEntropy:
         self.release(step, now)
         return is_news
 
-    def rights_changed(self, now: float) -> None:
-        """Makes all refused entries due, because another token, or other rights, may permit them."""
+    def permissions_changed(self, now: float) -> None:
+        """Makes all refused entries due, because another token, or other permissions, may permit them."""
         for key in self._refusals.end_pauses():
             self._judge(key, now)
 

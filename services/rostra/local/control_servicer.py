@@ -121,7 +121,7 @@ class ControlServicer:
         await self._require_agent(Level.READ)
         async with contextlib.aclosing(self._agent.logs(level, as_json=request.json)) as groups:
             async for lines in groups:
-                await self._require_agent(Level.READ)  # the rights may have changed meanwhile
+                await self._require_agent(Level.READ)  # the permissions may have changed meanwhile
                 for line in lines:
                     yield line
 

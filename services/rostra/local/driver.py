@@ -199,9 +199,9 @@ class LocalDriver:
         """Sends a check again that another writer has changed in the catalog."""
         self._push.resend(node_check_key(check_id))
 
-    def rights_changed(self) -> None:
-        """Sends what the catalog has refused again. Call it when tokens or their rights have changed."""
-        self._push.rights_changed()
+    def permissions_changed(self) -> None:
+        """Sends what the catalog has refused again. Call it when tokens or their permissions have changed."""
+        self._push.permissions_changed()
         self._runs.follow_tokens(self.state.checks())
 
     async def service_changed(self, service_id: str) -> None:

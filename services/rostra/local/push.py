@@ -173,9 +173,9 @@ class Push:
         since, (failed_at, error) = next(iter(waiting.values())), self._last_error
         return Lag(since, f"Entries that wait: {len(waiting):,}." + (f" The last error: {error}." if failed_at >= since else ""))
 
-    def rights_changed(self) -> None:
-        """Sends all refused entries again, because another token, or other rights, may permit them."""
-        self._difference.rights_changed(asyncio.get_running_loop().time())
+    def permissions_changed(self) -> None:
+        """Sends all refused entries again, because another token, or other permissions, may permit them."""
+        self._difference.permissions_changed(asyncio.get_running_loop().time())
         if self._is_blind:
             self._compare_at = 0.0
         self._news.set()

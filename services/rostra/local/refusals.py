@@ -88,7 +88,7 @@ class Refusals:
         return found
 
     def end_pauses(self) -> list[str]:
-        """Makes all entries due, because the rights may have changed. Returns their keys."""
+        """Makes all entries due, because the permissions may have changed. Returns their keys."""
         self._by_key = {key: _Refusal(refusal.entry, 0.0, FIRST_S, refusal.error) for key, refusal in self._by_key.items()}
         self._times = []
         return list(self._by_key)
@@ -101,8 +101,8 @@ class Refusals:
 class HiddenFailures:
     """The keys of the critical checks that the catalog refuses, and does not have as critical already. Keys are in lower case.
 
-    Their instances would stay in DNS as healthy, so they must leave the catalog. A removal needs fewer rights than a new check, and older
-    servers accept it too."""
+    Their instances would stay in DNS as healthy, so they must leave the catalog. A removal needs fewer permissions than a new check, and
+    older servers accept it too."""
 
     def __init__(self) -> None:
         self._of_services: set[str] = set()

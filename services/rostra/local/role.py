@@ -108,7 +108,7 @@ class LocalRole:
             before_sync=before_sync,
             before_repair=before_repair,
             has_left=has_left,
-            writer=WatchedWriter(writer, callers, self.rights_changed) if callers is not None else writer,
+            writer=WatchedWriter(writer, callers, self.permissions_changed) if callers is not None else writer,
             rng=rng,
             check_update_interval_s=settings.check_update_interval_s,
             tokens=tokens,
@@ -168,10 +168,10 @@ class LocalRole:
         self._driver.close(has_left=self._has_left())
         await self._writes.finish()
 
-    def rights_changed(self) -> None:
-        """Sends what the catalog has refused again. Call it when tokens of the agent have changed. The role itself notices when the rights
-        of a token change."""
-        self._driver.rights_changed()
+    def permissions_changed(self) -> None:
+        """Sends what the catalog has refused again. Call it when tokens of the agent have changed. The role itself notices when the
+        permissions of a token change."""
+        self._driver.permissions_changed()
 
     def lag(self) -> Lag | None:
         """Since when the oldest change of this node waits for the catalog; None if none does."""

@@ -1,4 +1,4 @@
-"""Notices when a refused write may be permitted now, because the rights of its token have changed."""
+"""Notices when a refused write may be permitted now, because the permissions of its token have changed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ another refused token, which looks like a change."""
 
 
 class WatchedWriter:
-    """Writes with ``writer``. After a refusal, calls ``changed`` when the rights of the token change. Tokens that do not exist are not
+    """Writes with ``writer``. After a refusal, calls ``changed`` when the permissions of the token change. Tokens that do not exist are not
     watched."""
 
     def __init__(self, writer: Writer, callers: Callers, changed: Callable[[], None]) -> None:
@@ -42,10 +42,10 @@ class WatchedWriter:
             return
         self._watched.add(secret)
         try:
-            (await self._callers.rights(secret)).listen(partial(self._rights_changed, secret))
+            (await self._callers.permissions(secret)).listen(partial(self._permissions_changed, secret))
         except RostraError:
             self._watched.discard(secret)
 
-    def _rights_changed(self, secret: str) -> None:
+    def _permissions_changed(self, secret: str) -> None:
         self._watched.discard(secret)
         self._changed()

@@ -24,7 +24,7 @@ from typing import Any, Final, NoReturn
 MODULES: Final = (
     "agent.main", *(f"agent.compose.{name}" for name in ("catalog", "consensus", "dns", "gateway", "gossip", "local")),
     "cli.entry", "cli.main", "consensus.raft.role", "gateway.grpc_port.port", "xds.servicer",
-    "agent.listeners.operators_servicer", "agent.listeners.rights", "agent.node.metrics_port", "agent.tls.peer_names",
+    "agent.listeners.operators_servicer", "agent.listeners.authorizer", "agent.node.metrics_port", "agent.tls.peer_names",
 )  # fmt: skip
 """Those that an agent imports when it starts its roles."""
 REQUEST_MAX: Final = 1 << 17

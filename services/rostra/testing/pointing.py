@@ -31,7 +31,7 @@ _OF_ANOTHER_AGENT: Final = ("CONSUL_HTTP_", "CONSUL_GRPC_", "CONSUL_CA", "CONSUL
 class _Variables(ChainMap[str, str]):
     """The environment, and then the token of the test's agent. Marks the settings of a client that was given no address.
 
-    The token is not in the environment itself: a test expects ``Client(agent.url)`` to have no rights."""
+    The token is not in the environment itself: a test expects ``Client(agent.url)`` to have no permissions."""
 
 
 @contextmanager

@@ -127,7 +127,7 @@ class Hub:
             return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
 
         self.hold_s = hold_s
-        if down_policy is DownPolicy.DENY:  # rights must end as soon as the server is lost
+        if down_policy is DownPolicy.DENY:  # permissions must end as soon as the server is lost
             limits = replace(limits, idle_after_s=math.inf)
         self.home = None if home is None else Home(home)
         if home is not None:  # in a large cluster, rarer reports would hide a hung catalog for more than 10 s
@@ -660,11 +660,11 @@ class Hub:
         return Reading((kept.view,), contact, Consistency.STALE)
 
     def _may_still_see(self, kept: TopicSubscription) -> bool:
-        """Only the topics of the anonymous token keep their name when its rights change."""
+        """Only the topics of the anonymous token keep their name when its permissions change."""
         if kept.topic.visible_set or not self.callers.is_on:
             return True
-        rights = self.callers.rights_now("")
-        seen = None if rights is None else rights.caller.visible_set(Resource.NODE, Resource.SERVICE)
+        permissions = self.callers.permissions_now("")
+        seen = None if permissions is None else permissions.caller.visible_set(Resource.NODE, Resource.SERVICE)
         return seen == kept.visible_set or (not kept.view.hides and seen == unrestricted().visible_set(Resource.NODE, Resource.SERVICE))
 
     async def _live(self, topics: Sequence[Topic], pins: Pins) -> None:

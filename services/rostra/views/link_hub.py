@@ -21,7 +21,7 @@ from rostra.common.model.topics import Topic
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import NoPath, PermissionDenied, UnknownToken
-from rostra.views.access.callers import EVERYBODY, Callers, DownPolicy, Rights, Tokens, TokenUnchecked
+from rostra.views.access.callers import EVERYBODY, Callers, DownPolicy, TokenPermissions, Tokens, TokenUnchecked
 from rostra.views.failover.upstreams import Upstreams
 from rostra.views.hub import Hub
 from rostra.views.reader import Reading
@@ -46,7 +46,7 @@ class LinkHub(Hub):
         return self._closed.is_set()
 
     def close(self, reason: str) -> None:
-        """Ends all rights and reads. ``reason`` completes the sentence "link NAME ..."."""
+        """Ends all permissions and reads. ``reason`` completes the sentence "link NAME ..."."""
         self._closed.set()
         self.callers.close(reason)
 
@@ -62,7 +62,7 @@ class LinkHub(Hub):
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """A link has no public topics. So a read that needs no token in this datacenter acts for the token of the current task."""
         if not all(topic.visible_set for topic in topics):
-            topics = (await self.callers.rights(TOKEN.get())).see(topics)
+            topics = (await self.callers.permissions(TOKEN.get())).see(topics)
         return await super().read(topics, consistency, timeout_s=timeout_s)
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
@@ -80,7 +80,7 @@ class LinkHub(Hub):
 
 
 class LinkCallers(Callers):
-    """Rights on a link last only as long as the token's rights at ``home``. So they also end while the provider is unreachable."""
+    """Rights on a link last only as long as the token's permissions at ``home``. So they also end while the provider is unreachable."""
 
     def __init__(self, tokens: Tokens, name: str, home: Hub) -> None:
         super().__init__(tokens, name, DownPolicy.KEEP)
@@ -96,8 +96,8 @@ class LinkCallers(Callers):
         while self._look_ups:
             self._look_ups.pop().reschedule(0)
 
-    async def _catalog_rights(self, secret: str) -> Rights:
-        self._require_use(await self._home.callers.rights(secret))
+    async def _catalog_permissions(self, secret: str) -> TokenPermissions:
+        self._require_use(await self._home.callers.permissions(secret))
         try:
             return await self._look_up(secret)
         except (TokenUnchecked, TimeoutError):
@@ -105,29 +105,29 @@ class LinkCallers(Callers):
         except UnknownToken:
             # The server may have seen a change of the token before this process did.
             await asyncio.shield(self._home.barrier(Consistency.DEFAULT))
-            self._require_use(await self._home.callers.rights(secret))
+            self._require_use(await self._home.callers.permissions(secret))
             raise NoPath.of_link(self._name, "has not accepted the token yet") from None
 
-    async def _look_up(self, secret: str) -> Rights:
+    async def _look_up(self, secret: str) -> TokenPermissions:
         async with asyncio.timeout(None) as interruption:
             self._look_ups.add(interruption)
             try:
-                return await super()._catalog_rights(secret)
+                return await super()._catalog_permissions(secret)
             finally:
                 self._look_ups.discard(interruption)
 
     async def _keep(self, secret: str, grants: TokenGrants) -> None:
-        at_home = self._home.callers.rights_now(secret)
+        at_home = self._home.callers.permissions_now(secret)
         if at_home is None:
-            self._require_use(await self._home.callers.rights(secret))
+            self._require_use(await self._home.callers.permissions(secret))
             return  # the grants may have changed meanwhile
         self._require_use(at_home)
         await super()._keep(secret, grants)
-        if (rights := self._known.get(secret)) is not None:
+        if (permissions := self._known.get(secret)) is not None:
             stop_listening = at_home.listen(partial(self._forget, secret))
-            rights.listen(stop_listening)
+            permissions.listen(stop_listening)
 
-    def _require_use(self, at_home: Rights) -> None:
+    def _require_use(self, at_home: TokenPermissions) -> None:
         if self._close_reason:
             raise NoPath.of_link(self._name, self._close_reason)
         if at_home is EVERYBODY:  # the down policy "allow" does not open another cluster's data

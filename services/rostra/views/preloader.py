@@ -14,7 +14,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.common.part import Part
 from rostra.errors import Busy, RostraError
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 from rostra.views.hub import Hub
 from rostra.views.streams.activity import IS_BACKGROUND
 from rostra.views.subscriptions.subscription import TopicSubscription
@@ -35,16 +35,16 @@ log = logging.getLogger("rostra.views")
 
 
 class Preloader(Part):
-    """Pins ordinary subscriptions, and serves no read itself. ``rights`` returns those of the reader, or None while they are unknown.
+    """Pins ordinary subscriptions, and serves no read itself. ``permissions`` returns those of the reader, or None while they are unknown.
     Nothing is preloaded unless ``is_useful`` returns True."""
 
     name = "preloader"
 
-    def __init__(self, hub: Hub, rights: Callable[[], Rights | None], is_useful: Callable[[], bool]) -> None:
+    def __init__(self, hub: Hub, permissions: Callable[[], TokenPermissions | None], is_useful: Callable[[], bool]) -> None:
         self._hub = hub
         self._is_useful = is_useful
-        self._rights = rights
-        self._loaded_for: Rights | None = None
+        self._permissions = permissions
+        self._loaded_for: TokenPermissions | None = None
         self._pinned: dict[Topic, TopicSubscription] = {}
         self._retry_at: dict[Topic, float] = {}
         self._loaded_names: list[str] | None = None
@@ -68,14 +68,14 @@ class Preloader(Part):
                 self._loaded_names = None
                 for topic in tuple(self._pinned):
                     self._unpin(topic)
-            elif self._hub.is_connected and (rights := self._rights()) is not None:
+            elif self._hub.is_connected and (permissions := self._permissions()) is not None:
                 with suppress(RostraError):  # the pins stay, and the next round continues
-                    await self._update(rights)
+                    await self._update(permissions)
                 self._has_had_round = True
 
-    async def _update(self, rights: Rights) -> None:
-        self._unpin_released(rights)
-        services, nodes = rights.see((SERVICES, NODES))
+    async def _update(self, permissions: TokenPermissions) -> None:
+        self._unpin_released(permissions)
+        services, nodes = permissions.see((SERVICES, NODES))
         await self._load((services, nodes))
         if (listed := self._pinned.get(services)) is None or not listed.loaded:
             return
@@ -89,14 +89,14 @@ class Preloader(Part):
         await self._load(wanted)
         self._loaded_names = names
 
-    def _unpin_released(self, rights: Rights) -> None:
+    def _unpin_released(self, permissions: TokenPermissions) -> None:
         """Forgets the subscriptions that the hub has released. Unless the permissions have changed, it had no room for them."""
         now = asyncio.get_running_loop().time()
         for released in [each for each in self._pinned.values() if not (each.loaded or self._hub.is_subscribed(each))]:
             self._unpin(released.topic)
             self._retry_at[released.topic] = now + RETRY_S
-        if rights is not self._loaded_for or (self._retry_at and now >= next(iter(self._retry_at.values()))):
-            self._loaded_for, self._loaded_names = rights, None
+        if permissions is not self._loaded_for or (self._retry_at and now >= next(iter(self._retry_at.values()))):
+            self._loaded_for, self._loaded_names = permissions, None
             self._retry_at.clear()
 
     def _choose(self, services: View) -> list[str]:

@@ -31,7 +31,7 @@ class Reading(Struct, frozen=True):
 
 
 Tell: TypeAlias = Callable[[Reading | RostraError | None], None]
-"""Takes what ``Reader.read`` would return or raise. None: call ``read``, because the rights of the token have changed."""
+"""Takes what ``Reader.read`` would return or raise. None: call ``read``, because the permissions of the token have changed."""
 
 
 class Reader(Protocol):

@@ -1,7 +1,8 @@
 """The same writes with the same tokens for a real Consul and for ``check_command``.
 
-Where a write needs more than in Consul, the reason is in ``rostra.catalog.authorization.command_rights``:
-tests/unit/catalog/authorization/test_command_rights.py has these cases, and the one that needs less: a new result of an existing check.
+Where a write needs more than in Consul, the reason is in ``rostra.catalog.authorization.command_permissions``:
+tests/unit/catalog/authorization/test_command_permissions.py has these cases, and the one that needs less: a new result of an existing
+check.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from rostra.catalog.authorization.command_rights import check_command
+from rostra.catalog.authorization.command_permissions import check_command
 from rostra.common.access import Caller, Permissions, Policy, read_rules
 from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
 from rostra.common.model.changes import Command

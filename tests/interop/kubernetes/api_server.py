@@ -24,11 +24,11 @@ from tests.support.waiting import eventually
 PROGRAMS = Path(os.environ.get("ROSTRA_KUBERNETES", "/opt/rostra-kubernetes"), "bin")
 HOST = "127.0.0.1"
 ADMIN, READER = "token-of-admin", "token-of-reader"
-"""The user ``reader`` has only the rights that a test gives."""
+"""The user ``reader`` has only the permissions that a test gives."""
 
 
 class ApiServer(NamedTuple):
-    """``api`` has all rights."""
+    """``api`` has all permissions."""
 
     directory: Path
     port: int

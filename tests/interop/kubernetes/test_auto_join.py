@@ -33,10 +33,10 @@ def cluster(api_server: ApiServer) -> ApiServer:
         api_server.api.put(f"{path}/pod-{number}/status", json=made).raise_for_status()
 
     create("/api/v1/namespaces", "shop")
-    rights = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop"
-    create(f"{rights}/roles", "pods", rules=[{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}])
+    permissions = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop"
+    create(f"{permissions}/roles", "pods", rules=[{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}])
     users = [{"kind": "User", "name": name} for name in ("reader", "kubernetes")]
-    create(f"{rights}/rolebindings", "pods", roleRef={"kind": "Role", "name": "pods"}, subjects=users)
+    create(f"{permissions}/rolebindings", "pods", roleRef={"kind": "Role", "name": "pods"}, subjects=users)
     pod(1)
     pod(2, "9301")
     pod(3, "gossip", containerPort=9302, hostPort=19302)

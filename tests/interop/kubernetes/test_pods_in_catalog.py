@@ -59,13 +59,13 @@ def tunnel(api_server: ApiServer) -> Iterator[Tunnel]:
 
 @pytest.fixture
 def agents(api_server: ApiServer, tunnel: Tunnel, tmp_path: Path) -> Iterator[tuple[Deployment, Deployment]]:
-    """A server, and a client on the machine ``a`` that has only the rights which the guide gives."""
-    rights = "/apis/rbac.authorization.k8s.io/v1"
+    """A server, and a client on the machine ``a`` that has only the permissions which the guide gives."""
+    permissions = "/apis/rbac.authorization.k8s.io/v1"
     rule = {"apiGroups": ["", "discovery.k8s.io"], "resources": ["services", "endpointslices"], "verbs": ["list", "watch"]}
     api_server.create("/api/v1/namespaces", "store")
-    api_server.create(f"{rights}/clusterroles", "sync", rules=[rule])
+    api_server.create(f"{permissions}/clusterroles", "sync", rules=[rule])
     role, user = {"kind": "ClusterRole", "name": "sync"}, {"kind": "User", "name": "reader"}
-    api_server.create(f"{rights}/clusterrolebindings", "sync", roleRef=role, subjects=[user])
+    api_server.create(f"{permissions}/clusterrolebindings", "sync", roleRef=role, subjects=[user])
     with ExitStack() as stack:
         server = dev_agent(tmp_path / "server", TRUSTING, closed(agent=ROOT, initial_management=ROOT), token=ROOT)
         stack.callback(server.stop)

@@ -24,7 +24,7 @@ RULES = {"usual": 'key_prefix "a/" { policy = "write" }\nservice "web" { policy 
 """Upper case grants nothing here in Consul."""
 
 
-def test_equal_records_with_other_rights_differ_and_a_narrow_token_is_refused(tmp_path: Path) -> None:
+def test_equal_records_with_other_permissions_differ_and_a_narrow_token_is_refused(tmp_path: Path) -> None:
     rostra, ports = prepared_rostra(), Ports.free(HOST)
     addresses = [f"{HOST}:{ports.http}"]
     with running_consul(*FLAGS, host=HOST, token=MANAGEMENT, ready=knows_token) as consul, closing(Api(consul.http_address)) as api:
@@ -43,6 +43,6 @@ def test_equal_records_with_other_rights_differ_and_a_narrow_token_is_refused(tm
             refused = rostra.run(tmp_path, "move", "diff", f"-first-token={narrow}", f"-second-token={MANAGEMENT}", *addresses)
         finally:
             agent.kill()
-    (rights,) = (line for line in done.stdout.splitlines() if "token" in line or "policy" in line)
-    assert (done.returncode, rights.endswith("(odd): differs (operator '' read)")) == (2, True), done.stdout
+    (permissions,) = (line for line in done.stdout.splitlines() if "token" in line or "policy" in line)
+    assert (done.returncode, permissions.endswith("(odd): differs (operator '' read)")) == (2, True), done.stdout
     assert (refused.returncode, refused.stdout, "only a management token" in refused.stderr) == (1, "", True)

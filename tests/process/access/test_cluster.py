@@ -82,7 +82,7 @@ def test_a_waiting_query_ends_with_403_when_its_token_is_deleted(fleet: Guarded,
         assert (found.status_code, found.text) == (REFUSED, "ACL not found")
 
 
-def test_a_waiting_query_wakes_when_its_rights_change(fleet: Guarded) -> None:
+def test_a_waiting_query_wakes_when_its_permissions_change(fleet: Guarded) -> None:
     token = fleet.create('node_prefix "" { policy = "read" }')
     (link,) = fleet.up[0].api.get(f"/v1/acl/token/{token.accessor}").json()["Policies"]
     for node, rules in ((fleet.followers()[0], FIND), (fleet.nodes["extend-cache"], 'node_prefix "" { policy = "read" }')):

@@ -1,4 +1,4 @@
-"""Two datacenters with tokens of their own: a request for another one has the rights that its token has there."""
+"""Two datacenters with tokens of their own: a request for another one has the permissions that its token has there."""
 
 from __future__ import annotations
 

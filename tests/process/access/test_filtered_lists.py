@@ -1,4 +1,4 @@
-"""Hidden is not absent: every list that rights have filtered says so, and settings outlast a lost right."""
+"""Hidden is not absent: every list that permissions have filtered says so, and settings outlast a lost right."""
 
 from __future__ import annotations
 
@@ -84,8 +84,8 @@ class Token:
 def lists(names: dict[str, str]) -> Iterator[str]:
     """A request for each route with a right that hides. The console names what is hidden in its answers, and has its own tests."""
     for route in TABLE.routes:
-        rights = (*route.rights, *(route.rights_if[1] if route.rights_if else ()))
-        if any(right.hides for right in rights) and not route.path.startswith("/v1/console/"):
+        permissions = (*route.permissions, *(route.permissions_if[1] if route.permissions_if else ()))
+        if any(right.hides for right in permissions) and not route.path.startswith("/v1/console/"):
             path = re.sub(r"\{(\w+)\}", lambda found: names[found[1]], route.path)
             for form in [each for each in ("recurse", "keys") if each in route.parameters] or [""]:
                 for more in ("", "stale", "cached", "index=1&wait=1ms", "filter=", "node-meta=a:b"):

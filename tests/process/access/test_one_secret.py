@@ -1,4 +1,4 @@
-"""One secret has the same rights on every path, however it was set and however it is sent."""
+"""One secret has the same permissions on every path, however it was set and however it is sent."""
 
 from __future__ import annotations
 
@@ -88,30 +88,30 @@ def test_what_only_resembles_a_secret_is_unknown_everywhere(node: Deployment, te
     assert answers(node, f"token={quote(text)}", {}) == {(REFUSED, "ACL not found")}
 
 
-def test_a_token_that_becomes_the_recovery_token_keeps_its_rights_and_gains_only_the_agent(node: Deployment) -> None:
+def test_a_token_that_becomes_the_recovery_token_keeps_its_permissions_and_gains_only_the_agent(node: Deployment) -> None:
     first, second = reader(node), reader(node)
 
-    def rights(secret: str) -> list[int]:
+    def permissions(secret: str) -> list[int]:
         return [status(node, secret, path) for path in (OWN, KEY, POLICIES)]
 
-    assert rights(first) == [REFUSED, 200, REFUSED]
+    assert permissions(first) == [REFUSED, 200, REFUSED]
     configure(node.directory, first)
     reload(node)
-    eventually(lambda: rights(first) == [200, 200, REFUSED], 20, "the reload has set the token")
+    eventually(lambda: permissions(first) == [200, 200, REFUSED], 20, "the reload has set the token")
     assert ask(node, first, "/v1/catalog/nodes").json() == []
     assert len(ask(node, first, "/v1/agent/members").json()) == 1
     assert node.api.put("/v1/agent/token/agent_recovery", {"Token": second}).status_code == 200
     if len(node.running) > 1:
         reload(node)
-    eventually(lambda: rights(second) == [200, 200, REFUSED], 20, "the API has set the token")
-    assert rights(first) == [REFUSED, 200, REFUSED]
+    eventually(lambda: permissions(second) == [200, 200, REFUSED], 20, "the API has set the token")
+    assert permissions(first) == [REFUSED, 200, REFUSED]
     if "catalog" in node.running:
         node.running["catalog"].kill()
         eventually(lambda: status(node, first, KEY) == UNCHECKED, 20, "the gateway has lost its catalog")
         assert [status(node, second, path) for path in ("/v1/agent/members", "/v1/agent/host")] == [200, REFUSED]
         assert status(node, second, OWN) == 200
         node.start(60)
-        eventually(lambda: rights(second) == [200, 200, REFUSED], 20, "the catalog is back")
+        eventually(lambda: permissions(second) == [200, 200, REFUSED], 20, "the catalog is back")
 
 
 def test_on_a_client_the_secret_stays_the_recovery_token_without_servers(fleet: Guarded) -> None:

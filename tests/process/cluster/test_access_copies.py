@@ -85,7 +85,7 @@ def test_local_tokens_stay_in_their_datacenter(joined: tuple[Node, Fleet]) -> No
     assert not reads_keys(one, token)
 
 
-def test_questions_about_rights_are_answered_by_the_datacenter_that_they_name(joined: tuple[Node, Fleet]) -> None:
+def test_questions_about_permissions_are_answered_by_the_datacenter_that_they_name(joined: tuple[Node, Fleet]) -> None:
     one, two = joined
     made(one, "policy", Name="only-there", Rules=RULES, Datacenters=["dc2"])
     token = made(one, "token", Policies=[{"Name": "only-there"}])

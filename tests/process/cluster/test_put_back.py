@@ -1,4 +1,4 @@
-"""After an older copy of the log was put back, no agent keeps the views and rights that it had."""
+"""After an older copy of the log was put back, no agent keeps the views and permissions that it had."""
 
 from __future__ import annotations
 

@@ -45,8 +45,12 @@ def filter_calls(settings: dict[str, list[str]]) -> None:
     denied = [name for value in settings["SystemCallFilter"] if value.startswith("~") for name in value[1:].split()]
     rules: list[tuple[str, tuple[Comparison, ...]]] = [(call, ()) for name in denied for call in calls_in(name)]
     if settings["MemoryDenyWriteExecute"][-1] == "yes":
-        for call, rights in (("mmap", mmap.PROT_WRITE | mmap.PROT_EXEC), ("mprotect", mmap.PROT_EXEC), ("pkey_mprotect", mmap.PROT_EXEC)):
-            rules.append((call, (Comparison(2, MASKED_EQUAL, rights, rights),)))
+        for call, permissions in (
+            ("mmap", mmap.PROT_WRITE | mmap.PROT_EXEC),
+            ("mprotect", mmap.PROT_EXEC),
+            ("pkey_mprotect", mmap.PROT_EXEC),
+        ):
+            rules.append((call, (Comparison(2, MASKED_EQUAL, permissions, permissions),)))
     seccomp = ctypes.CDLL("libseccomp.so.2")
     seccomp.seccomp_init.restype = ctypes.c_void_p
     context = ctypes.c_void_p(seccomp.seccomp_init(ALLOW))

@@ -57,9 +57,9 @@ SECURE_SETTINGS: Final = f'acl {{ tokens {{ config_file_service_registration = "
 """An admitted agent gets its other tokens from the cluster."""
 
 
-def token(name: str, **rights: Json) -> Json:
-    """The body that creates a token; with the rights of the load unless others are given."""
-    return {"AccessorID": accessor_of(name), "SecretID": secret_of(name), **(rights or {"Policies": [{"Name": "load"}]})}
+def token(name: str, **permissions: Json) -> Json:
+    """The body that creates a token; with the permissions of the load unless others are given."""
+    return {"AccessorID": accessor_of(name), "SecretID": secret_of(name), **(permissions or {"Policies": [{"Name": "load"}]})}
 
 
 def service_token(name: str) -> Json:

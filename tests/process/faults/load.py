@@ -29,7 +29,7 @@ SIZES: Final = (10_000, 30_000, 100_000, 200_000, 400_000, SIZE_MAX)
 TOKENS: Final = 2
 """So many stay valid; the oldest is deleted when there are more."""
 TOKEN_USES: Final = (f"/v1/health/service/{access.SERVICE}", "/v1/kv/none")
-"""An agent answers the first from its own view, with the rights that it remembers. It asks a server for the second."""
+"""An agent answers the first from its own view, with the permissions that it remembers. It asks a server for the second."""
 WATCH_S: Final = 600
 STATUS_S: Final = 4.0
 
@@ -113,7 +113,7 @@ class Load:
         return await self._calls.change(Kind.REGISTER, agent, node, node, "/v1/catalog/register", body=body)
 
     async def renew_token(self) -> None:
-        """Makes a token and uses it at every agent, so that each remembers its rights. Deletes the oldest one."""
+        """Makes a token and uses it at every agent, so that each remembers its permissions. Deletes the oldest one."""
         if not self._fleet.has_acl:
             return
         name, change = f"token-{next(self._numbers)}", self._calls.change
@@ -126,7 +126,7 @@ class Load:
             await change(Kind.TOKEN, self._choose(), name, "", f"/v1/acl/token/{access.accessor_of(name)}", "DELETE", token="operator")
 
     async def churn_tokens(self, agent: Agent, seconds: float) -> None:
-        """Tokens with the rights of the load are used once at the agent and then deleted, while the load reads new names there."""
+        """Tokens with the permissions of the load are used once at the agent and then deleted, while the load reads new names there."""
         until = self._history.now_s() + seconds
 
         async def come_and_go() -> None:

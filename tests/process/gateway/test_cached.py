@@ -15,14 +15,14 @@ QUERY, LIST = "/v1/query/q/execute?cached", "/v1/catalog/datacenters?cached"
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])
-def test_queries_and_datacenters_outlast_the_server_but_not_a_change_of_rights(tmp_path: Path, fault: str) -> None:
+def test_queries_and_datacenters_outlast_the_server_but_not_a_change_of_permissions(tmp_path: Path, fault: str) -> None:
     with site_in(tmp_path, '-hcl=performance { rpc_hold_timeout = "3s" }') as site:
         server = site.first("server")
         client = site.machine("client").start(f"-invite={server.invite()}").serves()
         server.api.register("db1", "127.0.0.9", Service={"Service": "db"})
         server.api.ask("POST", "/v1/query", {"Name": "q", "Service": {"Service": "db"}}).raise_for_status()
-        rights = {"ServiceIdentities": [{"ServiceName": "web"}]}
-        kept, limited = (server.api.put("/v1/acl/token", rights).json() for _ in range(2))
+        permissions = {"ServiceIdentities": [{"ServiceName": "web"}]}
+        kept, limited = (server.api.put("/v1/acl/token", permissions).json() for _ in range(2))
         for token in (kept, limited):
             assert client.api.get(QUERY, headers={"X-Consul-Token": token["SecretID"]}).json()["Nodes"]
         client.api.get(LIST).raise_for_status()

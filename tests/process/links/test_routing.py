@@ -162,7 +162,7 @@ def test_the_pages_of_a_query_continue_across_the_link(pair: Pair, channel: grpc
     assert (first.datacenter, second.datacenter, second.next) == (NAME, NAME, "")
 
 
-def test_a_partition_keeps_cached_names_but_not_withdrawn_rights_and_heals(pair: Pair, client: Machine) -> None:
+def test_a_partition_keeps_cached_names_but_not_withdrawn_permissions_and_heals(pair: Pair, client: Machine) -> None:
     secret, query = pair.reader.token("during-cut", READ_ALL), create_query(pair, "cut", {"Datacenters": [NAME]})
     assert get(client, WEB, secret).is_success
     pair.network.cut()

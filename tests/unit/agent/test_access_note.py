@@ -5,17 +5,17 @@ from __future__ import annotations
 from pathlib import Path
 from unittest.mock import Mock
 
-from rostra.agent.listeners.rights import NOTE, ListenerAuthorizer
+from rostra.agent.listeners.authorizer import NOTE, ListenerAuthorizer
 
 
 async def test_a_failed_write_is_repeated_at_the_next_poll(tmp_path: Path) -> None:
     process = Mock(path=tmp_path)
     process.settings.acl.enabled = False
     process.wiring.is_here = lambda role: role == "consensus"
-    rights = ListenerAuthorizer(process)
+    permissions = ListenerAuthorizer(process)
     (tmp_path / f"{NOTE}.new").mkdir(parents=True)
-    await rights._switch(is_on=True)
-    assert rights.is_on
+    await permissions._switch(is_on=True)
+    assert permissions.is_on
     (tmp_path / f"{NOTE}.new").rmdir()
-    await rights._switch(is_on=True)
+    await permissions._switch(is_on=True)
     assert ListenerAuthorizer(process).is_on

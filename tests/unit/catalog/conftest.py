@@ -125,7 +125,7 @@ class World:
 
 
 EVERYBODY_MANAGES = SetAccess(Token(ANONYMOUS_TOKEN, policies=(Link(MANAGEMENT_POLICY),)))
-"""Gives all rights to calls without a token. The first management token can still be made."""
+"""Gives all permissions to calls without a token. The first management token can still be made."""
 
 
 async def stop(task: asyncio.Task[None]) -> None:

@@ -132,7 +132,7 @@ def test_a_missing_file_is_no_address(rostra: Rostra, file: File) -> None:
     assert "Error opening snapshot file" in rostra("move", "diff", file(STATE), "misspelt.snap").err
 
 
-def test_running_clusters_get_their_own_tokens_and_are_asked_for_rights(
+def test_running_clusters_get_their_own_tokens_and_are_asked_for_permissions(
     rostra: Rostra, agent: FakeAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def authorize(_: object) -> object:

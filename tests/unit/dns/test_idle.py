@@ -64,7 +64,7 @@ async def test_a_refused_token_is_tried_rarely_and_in_the_background_and_readine
 
 
 class Forgetful(Guarded):
-    """A read fetches the rights of the token."""
+    """A read fetches the permissions of the token."""
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         self.knows_token = True
@@ -72,7 +72,7 @@ class Forgetful(Guarded):
 
 
 @in_virtual_time
-async def test_the_role_is_ready_again_without_a_question_after_its_rights_were_dropped() -> None:
+async def test_the_role_is_ready_again_without_a_question_after_its_permissions_were_dropped() -> None:
     catalog = Forgetful()
     role = DnsRole(catalog, DnsSettings(addresses=()), knows_token=lambda: catalog.knows_token)
     await role.start()

@@ -1,4 +1,4 @@
-"""The local role with the real state machine and the real rights of a catalog. Use it in virtual time."""
+"""The local role with the real state machine and the real permissions of a catalog. Use it in virtual time."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import random
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
-from rostra.catalog.authorization.command_rights import check_command
+from rostra.catalog.authorization.command_permissions import check_command
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration, Service
 from rostra.common.model.changes import CommandGroup

@@ -182,6 +182,6 @@ async def test_without_any_token_the_agent_says_so_once_and_acts_when_it_gets_on
         assert caplog.text.count("a failed instance may still be in DNS") == 1
         assert agent.push.lag() is not None
         servers.rules["agent"] = ONLY_NODE
-        agent.push.rights_changed()
+        agent.push.permissions_changed()
         await asyncio.sleep(1.0)
         await stays(servers, {"web"})

@@ -45,18 +45,18 @@ class Tokens:
 
 
 class GuardedCluster(Cluster):
-    """Refuses by token. ``rights`` has the names of the services that each token may write; the node itself is called ``node``."""
+    """Refuses by token. ``permissions`` has the names of the services that each token may write; the node itself is called ``node``."""
 
-    def __init__(self, **rights: str) -> None:
+    def __init__(self, **permissions: str) -> None:
         super().__init__()
-        self.rights = {secret: set(names.split()) for secret, names in rights.items()}
+        self.permissions = {secret: set(names.split()) for secret, names in permissions.items()}
         self.log: list[tuple[str, list[str]]] = []
         """Token and names of each write."""
         self.readers: set[str] = set()
 
     async def read(self, *arguments: Any, **options: Any) -> Any:
         self.readers.add(TOKEN.get())
-        if TOKEN.get() not in self.rights:
+        if TOKEN.get() not in self.permissions:
             raise UnknownToken()
         return await super().read(*arguments, **options)
 
@@ -65,10 +65,10 @@ class GuardedCluster(Cluster):
         assert isinstance(command, Registration | Deregistration | CommandGroup)
         names = [self._name(each) for each in (command.commands if isinstance(command, CommandGroup) else (command,))]
         self.log.append((token, names))
-        if token and token not in self.rights:
+        if token and token not in self.permissions:
             raise UnknownToken()
         for name in names:
-            if not self.rights.get(token, set()) & {ALL, name}:
+            if not self.permissions.get(token, set()) & {ALL, name}:
                 raise PermissionDenied(f"Permission denied: token with AccessorID 'id of {token}' lacks permission 'service:write'")
         return await super().write(command)
 
@@ -138,7 +138,7 @@ async def test_each_service_is_written_with_its_token_the_node_with_that_of_the_
 @pytest.mark.parametrize("token", ["", "own"])
 async def test_an_agent_without_tokens_passes_on_that_of_a_registration(token: str) -> None:
     cluster = GuardedCluster(own=ALL)
-    cluster.rights[""] = {ALL}
+    cluster.permissions[""] = {ALL}
     bench = GuardedBench(cluster)
     bench.push = Push(bench.state, cluster, cluster, SimpleNamespace(uniform=lambda low, high: low), check_update_interval_s=300)
     for name in ("web", "api"):
@@ -169,8 +169,8 @@ async def test_a_new_right_and_a_new_token_are_tried_at_once(monkeypatch: pytest
     bench = GuardedBench(GuardedCluster(agent="node", weak="nothing"))
     bench.register("web", "weak")
     await bench.until(lambda: bench.push.synced)
-    bench.guarded.rights["weak"] = {"web"}
-    bench.push.rights_changed()
+    bench.guarded.permissions["weak"] = {"web"}
+    bench.push.permissions_changed()
     await bench.until(lambda: "web" in bench.there)
 
 
@@ -181,8 +181,8 @@ async def test_a_bad_token_of_the_agent_holds_up_no_service(caplog: pytest.LogCa
     await bench.until(lambda: bench.push.synced and "web" in bench.there)
     assert bench.cluster.reads == 0
     assert caplog.text.count("the agent's token cannot read") == 1
-    bench.guarded.rights["agent"] = {ALL}
-    bench.push.rights_changed()
+    bench.guarded.permissions["agent"] = {ALL}
+    bench.push.permissions_changed()
     await bench.until(lambda: "stray" not in bench.cluster.catalog.services and bench.cluster.catalog.node is not None)
 
 
@@ -211,25 +211,25 @@ async def test_the_status_of_a_service_is_right_after_its_token_was_deleted(capl
     bench.register("web", "gone")
     bench.report("web", HealthStatus.PASSING)
     await bench.until(lambda: bench.there == {"web": "passing"})
-    del bench.guarded.rights["gone"]
+    del bench.guarded.permissions["gone"]
     bench.report("web", HealthStatus.CRITICAL)
     await bench.until(lambda: bench.there["web"] == "critical")
     assert "the agent's token was used for check 'service:web'" in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("rights", "tried"),
+    ("permissions", "tried"),
     [
         ({"agent": "node web"}, ["gone", "agent"]),
         ({"agent": "node", "default": "web"}, ["gone", "agent", "default"]),
         ({"agent": "node", "default": "web", "gone": "nothing"}, ["gone", "agent", "default"]),
     ],
 )
-async def test_a_service_can_be_removed_after_its_token_was_deleted(rights: dict[str, str], tried: Sequence[str]) -> None:
+async def test_a_service_can_be_removed_after_its_token_was_deleted(permissions: dict[str, str], tried: Sequence[str]) -> None:
     bench = GuardedBench(GuardedCluster(agent="node", gone="web"))
     bench.register("web", "gone")
     await bench.until(lambda: "web" in bench.there)
-    bench.guarded.rights = {secret: set(names.split()) for secret, names in rights.items()}
+    bench.guarded.permissions = {secret: set(names.split()) for secret, names in permissions.items()}
     bench.guarded.log.clear()
     bench.remove("web")
     await bench.until(lambda: not bench.cluster.catalog.services)
@@ -239,11 +239,11 @@ async def test_a_service_can_be_removed_after_its_token_was_deleted(rights: dict
 async def test_without_tokens_of_the_agent_the_anonymous_one_is_tried_last() -> None:
     """It may have the right, for example if everything is allowed that is not denied."""
     bench = GuardedBench(GuardedCluster(gone="web"))
-    bench.guarded.rights[""] = {ALL}
+    bench.guarded.permissions[""] = {ALL}
     bench.tokens.for_requests = bench.tokens.for_agent = ""
     bench.register("web", "gone")
     await bench.until(lambda: "web" in bench.there)
-    del bench.guarded.rights["gone"]
+    del bench.guarded.permissions["gone"]
     bench.remove("web")
     await bench.until(lambda: not bench.cluster.catalog.services)
 
@@ -264,7 +264,7 @@ async def test_definitions_have_their_tokens_or_the_one_for_files() -> None:
     definitions = definitions_from(services, [{"name": "disk", **ttl, "token": "t3"}], with_scripts=False)
     assert "t1" not in repr(definitions)
     bench = GuardedBench(GuardedCluster(agent="node", t1="own", t2="own", files="plain"))
-    bench.guarded.rights["t3"] = {""}
+    bench.guarded.permissions["t3"] = {""}
     bench.state.define(definitions, 0.0)
     await bench.until(lambda: len(bench.cluster.catalog.checks) == 4)
     assert bench.guarded.log == [("agent", ["node"]), ("t1", ["own"]), ("files", ["plain"]), ("t3", [""]), ("t2", ["own"])]

@@ -23,7 +23,7 @@ class Refusing:
         return True
 
 
-async def test_a_change_of_the_rights_is_told_once_for_all_refusals_before_it() -> None:
+async def test_a_change_of_the_permissions_is_told_once_for_all_refusals_before_it() -> None:
     callers, tokens = callers_of(RULES)
     told: list[str] = []
     writer = WatchedWriter(Refusing(), callers, lambda: told.append("changed"))

@@ -94,7 +94,7 @@ class FakeCluster:
         return self.index
 
     def set_token(self, secret: str, *, is_valid: bool = True) -> int:
-        """Creates or deletes a token. It has no rights, and the catalogs hide nothing from it."""
+        """Creates or deletes a token. It has no permissions, and the catalogs hide nothing from it."""
         self.index += 1
         grants = TokenGrants(Token(f"accessor of {secret}")) if is_valid else None
         self._append(token_topic(digest(secret)), Entry("token", self.index, grants))

@@ -152,9 +152,9 @@ async def test_the_server_that_is_left_vouches_for_a_token_and_calls_no_new_one_
         left.frozen = True
         world.cluster.set_token("new")
         await lose_majority(world, hub, left)
-        assert (await hub.callers.rights("unused")).caller.accessor_id == "accessor of unused"
+        assert (await hub.callers.permissions("unused")).caller.accessor_id == "accessor of unused"
         with pytest.raises(NoLeader):
-            await hub.callers.rights("new")
+            await hub.callers.permissions("new")
 
 
 @pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.ci)], ids=["today", "0.2"])
@@ -162,12 +162,12 @@ async def test_the_server_that_is_left_vouches_for_a_token_and_calls_no_new_one_
 async def test_the_server_that_is_left_brings_back_no_token_that_the_hub_saw_deleted(*, is_old: bool) -> None:
     async with running(is_old=is_old, down_policy=DownPolicy.KEEP) as (world, hub, left):
         world.cluster.set_token("deleted")
-        await hub.callers.rights("deleted")
+        await hub.callers.permissions("deleted")
         left.frozen = True
         world.cluster.set_token("deleted", is_valid=False)
         await lose_majority(world, hub, left)
         with pytest.raises(NoLeader):
-            await hub.callers.rights("deleted")
+            await hub.callers.permissions("deleted")
 
 
 @in_virtual_time

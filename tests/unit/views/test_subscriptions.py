@@ -383,7 +383,7 @@ def test_a_subscription_that_the_server_ended_is_made_anew_when_wanted_again(sub
 
 
 def test_a_topic_that_was_subscribed_while_no_token_was_known_is_subscribed_again_for_a_new_reader(subscriptions: Subscriptions) -> None:
-    """After all rights were forgotten, the topics of a token are on the next stream before the token is."""
+    """After all permissions were forgotten, the topics of a token are on the next stream before the token is."""
     web = subscriptions.get_or_add(Topic(TopicKind.SERVICE, "web", "shop"), 0.0)
     subscriptions.open(CLUSTER)
     first = sent(subscriptions)[-1]

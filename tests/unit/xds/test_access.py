@@ -9,7 +9,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.views.access.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.xds.access import Access
 
 
@@ -17,8 +17,8 @@ def refusal(levels: dict[str, Level]) -> str:
     """Returns the refusal for ``web``. A name that ends with ``*`` is a prefix."""
     rules = [Rule(Resource.SERVICE, name.rstrip("*"), name.endswith("*"), level) for name, level in levels.items()]
     policy = Policy("p", [*rules, Rule(Resource.NODE, "", is_prefix=True, level=Level.READ)])
-    rights = SimpleNamespace(caller=Caller("a", Permissions([policy], datacenter="dc1", default=Level.DENY)))
-    return Access(None, SimpleNamespace(rights_now=lambda token: rights), str).refusal("", "web")
+    permissions = SimpleNamespace(caller=Caller("a", Permissions([policy], datacenter="dc1", default=Level.DENY)))
+    return Access(None, SimpleNamespace(rights_now=lambda token: permissions), str).refusal("", "web")
 
 
 @pytest.mark.parametrize("name", ["web", "Web", "WE*", "*"])
@@ -35,9 +35,9 @@ def test_other_tokens_get_an_error(levels: dict[str, Level]) -> None:
 
 
 def test_a_name_in_use_gets_the_dns_token_when_the_servers_enable_access_control() -> None:
-    topics, rights = (Topic(TopicKind.SERVICE, "web"),), {"dns": EVERYBODY}
-    callers = SimpleNamespace(is_on=False, rights_now=rights.get)
+    topics, permissions = (Topic(TopicKind.SERVICE, "web"),), {"dns": EVERYBODY}
+    callers = SimpleNamespace(is_on=False, rights_now=permissions.get)
     reader = Access(SimpleNamespace(peek=tuple), callers, lambda: "dns").reader_for("")
     assert reader.peek(topics) == topics
-    callers.is_on, rights["dns"] = True, Rights(EVERYBODY.caller, {TopicKind.SERVICE: "of dns"})
+    callers.is_on, permissions["dns"] = True, TokenPermissions(EVERYBODY.caller, {TopicKind.SERVICE: "of dns"})
     assert [topic.visible_set for topic in reader.peek(topics)] == ["of dns"]

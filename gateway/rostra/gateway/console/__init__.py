@@ -15,7 +15,7 @@ One HTML page for every path below ``ui_config.content_path``, and the files tha
 ``lists``        asks the servers and the dns role
 ``dns``          whether this node's DNS really answers
 ``messages``     from the servers' answers to the fields of the JSON
-``hidden``       what the rights of a token may hide
+``hidden``       what the permissions of a token may hide
 ``situation``    the lists that also need the leader, gossip or other datacenters
 ``cluster``      how the servers are, in words
 ``roles``        the roles of each server, as other nodes know them

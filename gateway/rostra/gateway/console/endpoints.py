@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.role_clients.catalog import ReadOptions
-from rostra.gateway.api.base.rights import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, On, Right
+from rostra.gateway.api.base.permissions import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, On, Right
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
@@ -36,7 +36,7 @@ STREAM_HEADERS: Final[tuple[Header, ...]] = (
     (b"X-Accel-Buffering", b"no"),  # nginx would collect the events
 )
 SHARED: Final = ("dc", "q", "state", "tag", "sort", "after", "limit", "service", "node", "id", "since", "until", "last", "kind", "before")
-"""The parameters that decide about the answer of a list, besides the rights of the token."""
+"""The parameters that decide about the answer of a list, besides the permissions of the token."""
 SHOWN: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.SERVICE, Resource.SESSION)
 DESCRIPTIONS: Final = {
     "q": "Text that a row must contain in its name, address, tags or metadata, ignoring case.",
@@ -119,12 +119,12 @@ class ConsoleEndpoints(Subject):
             route("/v1/console/coordinates", "Lists the network coordinates of the nodes, in compact form.", self._places.coordinates,
                   (SEE_NODES,), ("dc",)),
             route("/v1/console/rights", "Lists the resources to which the token has any read access.",
-                  self.rights, (*services, SEE_KEYS, SEE_SESSIONS, operator), ("dc",)),
+                  self.permissions, (*services, SEE_KEYS, SEE_SESSIONS, operator), ("dc",)),
             route("/v1/console/watch", "Streams a list and its changes, as server-sent events.", self.watch,
                   (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *SHARED), needs_one_of=("list",), answers=(EVENT_STREAM,)),
         ]  # fmt: skip
 
-    async def rights(self, request: Request) -> Answer:
+    async def permissions(self, request: Request) -> Answer:
         """Answers from the token's rules alone, so the menu of the console does not wait for the leader."""
         if (other := self._other(request)) and self._backends.datacenters.is_link(other):
             return self._json(request, {"readable": [each for each in readable_by(request) if each in ("node", "service")], "link": True})
@@ -143,13 +143,13 @@ class ConsoleEndpoints(Subject):
         source = self._watched.get(name)
         if source is None:
             raise invalid("list", name, f"one of {', '.join(self._watched)}")
-        caller = request.rights.caller
+        caller = request.permissions.caller
         # Only the servers know whether the names of keys need the right to list them.
         listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
         unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
         sees_authors = caller.permissions.allows(Resource.ACL, Level.READ, "")  # also enforced in report mode
         question = name, _shared(request.parameters), caller.visible_set(*SHOWN), listable, sees_authors, unchecked
-        events = await self._watches.stream(name, question, partial(source, request), request.rights)
+        events = await self._watches.stream(name, question, partial(source, request), request.permissions)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedAnswer((GZIP, *STREAM_HEADERS), gzipped(events))
         return StreamedAnswer(STREAM_HEADERS, plain(events))

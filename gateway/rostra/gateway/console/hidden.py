@@ -1,4 +1,4 @@
-"""What the rights of a token may hide in an answer of the console.
+"""What the permissions of a token may hide in an answer of the console.
 
 The rules of the token decide, not the data. So an answer does not reveal whether anything is hidden, and needs nothing of the servers.
 """
@@ -15,7 +15,7 @@ from rostra.gateway.http.request import Request
 def hidden_from(request: Request, **names: str) -> list[str]:
     """Returns the resources that the token may not read completely, for the field ``hidden``. Each argument is a resource on which the
     answer depends, with the one name that matters; empty: all names."""
-    caller = request.rights.caller
+    caller = request.permissions.caller
 
     def may_read(resource: Resource, name: str) -> bool:
         return caller.allows(resource, Level.READ, name) if name else caller.allows_all(resource, Level.READ, "")
@@ -25,7 +25,7 @@ def hidden_from(request: Request, **names: str) -> list[str]:
 
 def readable_by(request: Request) -> list[str]:
     """Returns the resources of which the token may read at least one name."""
-    return sorted(resource.value for resource in Resource if request.rights.caller.allows_any(resource, Level.READ))
+    return sorted(resource.value for resource in Resource if request.permissions.caller.allows_any(resource, Level.READ))
 
 
 def filter_headers(hidden: Sequence[str]) -> tuple[Header, ...]:

@@ -51,9 +51,9 @@ class Places(Subject):
 
     async def coordinates(self, request: Request) -> Answer:
         """The nodes that have a coordinate and that the token may see, in order of name."""
-        datacenter, caller = self._other(request), request.rights.caller
+        datacenter, caller = self._other(request), request.permissions.caller
         coordinates, states, reader = await (self._elsewhere(datacenter) if datacenter else self._here())
-        nodes = (await reader.read(request.rights.see((NODES,)), Consistency.STALE)).views[0].values()
+        nodes = (await reader.read(request.permissions.see((NODES,)), Consistency.STALE)).views[0].values()
         zones = {node.name: _zone(node.meta) async for node in in_slices(list(nodes), await begin_request()) if isinstance(node, Node)}
         rows = [
             _row(name, coordinate, states.get(name, ""), zones.get(name, ""))

@@ -152,7 +152,7 @@ class Situation(Subject):
 
 def visible(members: Sequence[Member], request: Request) -> Sequence[Member]:
     """The members whose nodes the token may read."""
-    caller = request.rights.caller
+    caller = request.permissions.caller
     if caller.allows_all(Resource.NODE, Level.READ, ""):
         return members
     return [member for member in members if caller.allows(Resource.NODE, Level.READ, member.name)]

@@ -21,7 +21,7 @@ from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import PermissionDenied, RostraError, Unavailable, UnknownToken, Unsupported
-from rostra.gateway.api.base.rights import UNCHECKED
+from rostra.gateway.api.base.permissions import UNCHECKED
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console import verdicts
 from rostra.gateway.console.backups import needs_mark, of_backups
@@ -85,7 +85,7 @@ class Status(Subject):
             found["identity"] = msgspec.structs.replace(found["identity"], state=verdicts.State.CRITICAL)
         if "agent" in hidden and (refusal := of_refusal(self._backends.processes())) is not None:
             found["identity"] = refusal
-        if request.rights is UNCHECKED:
+        if request.permissions is UNCHECKED:
             found = {subject: verdicts.with_unchecked_token(verdict) for subject, verdict in found.items()}
         return {
             "node": settings.node_name,
@@ -102,7 +102,7 @@ class Status(Subject):
 
     async def _replicas(self, request: Request) -> list[Fields] | None:
         """The replicas of a secure cluster, the latest report first. None without acl:read, and if no leader tells them in time."""
-        may_ask = request.rights is not UNCHECKED and request.rights.caller.allows(Resource.ACL, Level.READ)
+        may_ask = request.permissions is not UNCHECKED and request.permissions.caller.allows(Resource.ACL, Level.READ)
         if self._backends.acl is None or not (self._settings.is_secure_cluster and may_ask and self._backends.reader.contact.known_leader):
             return None
         try:
@@ -137,10 +137,10 @@ class Status(Subject):
     async def _of_runners(self, request: Request, connected: list[ConnectedReplica]) -> dict[str, Verdict | None]:
         """The verdicts about nodes without an agent, by subject. Most clusters have none. Another verdict reports a server outage.
         Adds the replicas that the leader knows to ``connected``."""
-        if request.rights is UNCHECKED or not self._backends.reader.contact.known_leader:
+        if request.permissions is UNCHECKED or not self._backends.reader.contact.known_leader:
             return {}
         try:
-            (view,) = (await self._backends.reader.read(request.rights.see((RUNNERS,)), Consistency.STALE, timeout_s=ANSWER_S)).views
+            (view,) = (await self._backends.reader.read(request.permissions.see((RUNNERS,)), Consistency.STALE, timeout_s=ANSWER_S)).views
         except RostraError:
             return {"external": verdicts.unanswered("no server has listed the check runners")}
         runners = of_runners([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
@@ -173,7 +173,7 @@ class Status(Subject):
             lack = verdicts.unanswered("gossip does not answer")
         elif not processes or not all(each.state.is_up for each in processes):
             lack = verdicts.unanswered("not all processes of this node report")
-        may_see = partial(request.rights.caller.allows, Resource.NODE, Level.READ)
+        may_see = partial(request.permissions.caller.allows, Resource.NODE, Level.READ)
         found = of_troubles(Sight(self._settings.node_name, processes, visible(members or (), request), may_see, lack))
         if found["sync"].state is verdicts.State.PASSING:
             found["sync"] = verdicts.of_first_sync(processes, is_caught_up=self._backends.reader.contact.caught_up) or found["sync"]
@@ -235,14 +235,14 @@ async def _in_time(judge: Awaitable[Verdict]) -> Verdict:
 async def _own_token(callers: Callers, secret: str) -> OwnToken:
     """Raises ``RostraError`` if no server tells what the token permits."""
     try:
-        rights = await callers.rights(secret)
+        permissions = await callers.permissions(secret)
     except PermissionDenied as error:
         if not isinstance(error, UnknownToken):
             raise
         return OwnToken(bool(secret), None)
-    if rights is EVERYBODY:  # by down_policy
+    if permissions is EVERYBODY:  # by down_policy
         raise Unavailable(UNREACHABLE)
-    return OwnToken(bool(secret), rights.caller.permissions)
+    return OwnToken(bool(secret), permissions.caller.permissions)
 
 
 def _with_versions(admitted: list[Fields] | None, connected: Sequence[ConnectedReplica]) -> list[Fields] | None:

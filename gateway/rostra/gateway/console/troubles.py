@@ -54,8 +54,8 @@ def of_troubles(sight: Sight) -> dict[str, Verdict]:
 
 
 def of_refusal(processes: Sequence[NodeProcess]) -> Verdict | None:
-    """The verdict ``identity`` for a caller without rights, if the servers refuse this node. No token can be checked at such a node, so
-    everybody is told; but only the fixed words of the kind, without names and paths."""
+    """The verdict ``identity`` for a caller without permissions, if the servers refuse this node. No token can be checked at such a node,
+    so everybody is told; but only the fixed words of the kind, without names and paths."""
     own = {each.kind for process in processes for each in process.troubles}
     refusals = [Verdict(State.CRITICAL, KINDS[kind].text, KINDS[kind].advice) for kind in REFUSALS if kind in own]
     return merged(*refusals) if refusals else None

@@ -74,7 +74,7 @@ def forbidden(right: str) -> Verdict:
 
 
 def with_unchecked_token(verdict: Verdict) -> Verdict:
-    """The verdict for a caller who has no rights only because no server could check the token."""
+    """The verdict for a caller who has no permissions only because no server could check the token."""
     return unanswered("no server has checked the token") if verdict.text == FORBIDDEN else verdict
 
 

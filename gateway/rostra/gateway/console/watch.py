@@ -1,7 +1,7 @@
 """``/v1/console/watch``: a list as server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html).
 
-Streams with the same question and the same rights share one ``Watched``. One of its readers asks the servers and waits for a change, and
-the others wait for that reader. So a question costs the same for one reader as for many, and nothing runs without readers.
+Streams with the same question and the same permissions share one ``Watched``. One of its readers asks the servers and waits for a change,
+and the others wait for that reader. So a question costs the same for one reader as for many, and nothing runs without readers.
 
 No events are queued. A reader that missed one, because its client reads slowly, gets the whole answer next.
 """
@@ -22,7 +22,7 @@ from rostra.gateway import metrics
 from rostra.gateway.console.differences import ROW_KEYS, difference, differs
 from rostra.gateway.console.events import COMMENT, Event, json_event
 from rostra.gateway.console.messages import Fields
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 
 log = logging.getLogger("rostra.gateway.http")
 
@@ -102,7 +102,7 @@ class Watches:
         self._open = 0
         self._watched: WeakValueDictionary[object, Watched] = WeakValueDictionary()
 
-    async def stream(self, name: str, question: object, ask: Ask, rights: Rights) -> AsyncGenerator[Event, None]:
+    async def stream(self, name: str, question: object, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
         """Returns the events of the list with this name as soon as the first answer is there. Equal questions must have equal answers.
         Raises ``Busy`` if there are too many streams."""
         self._check_limit()
@@ -110,26 +110,27 @@ class Watches:
         if watched is None or watched.failure is not None:
             watched = self._watched[question] = Watched(name)
         await watched.newer(0, ask)
-        return self._events(watched, ask, rights)
+        return self._events(watched, ask, permissions)
 
     def _check_limit(self) -> None:
         if self._open >= MAX_STREAMS:
             metrics.REFUSED.labels("console_streams").inc()
             raise Busy(f"Too many streams of the console (limit: {MAX_STREAMS})", retry_after_s=10.0)
 
-    async def _events(self, watched: Watched, ask: Ask, rights: Rights) -> AsyncGenerator[Event, None]:
-        """Ends when the rights of the token change, or when no server answers. The client then begins a new stream, and gets the reason."""
+    async def _events(self, watched: Watched, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
+        """Ends when the permissions of the token change, or when no server answers. The client then begins a new stream, and gets the
+        reason."""
         self._check_limit()
         self._count(1)
         changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        forget = rights.listen(partial(changed.set_result, None))
+        forget = permissions.listen(partial(changed.set_result, None))
         seen, newer = 0, asyncio.ensure_future(watched.newer(0, ask))
         try:
-            while rights.is_current:
+            while permissions.is_current:
                 done, _ = await asyncio.wait((newer, changed), timeout=COMMENT_S, return_when=asyncio.FIRST_COMPLETED)
                 if not done:
                     yield COMMENT
-                elif rights.is_current:
+                elif permissions.is_current:
                     newer.result()
                     event, seen = watched.event(seen), watched.version
                     yield event

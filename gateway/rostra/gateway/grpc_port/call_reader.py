@@ -62,8 +62,8 @@ class CallReader(ABC):
         self._consistency = consistency
         self._timeout_s = timeout_ms / 1000 or None
         self._token = TOKEN.get()
-        self._rights = EVERYBODY
-        self._topics = self._rights.see((topic,))
+        self._permissions = EVERYBODY
+        self._topics = self._permissions.see((topic,))
         self._is_watch = False
         """Whether the loss of the leader ends a wait. A blocking read outlasts it."""
         self.is_cut_off = False
@@ -74,8 +74,8 @@ class CallReader(ABC):
         """Called before each read. May raise ``PermissionDenied``."""
 
     async def check_token(self) -> None:
-        if not self._has_same_rights():
-            await self._hub.callers.rights(self._secret)
+        if not self._has_same_permissions():
+            await self._hub.callers.permissions(self._secret)
 
     def check(self, *, has_leader: bool, is_cut_off: bool) -> None:
         """Ends the wait if the call must read again. Without a leader, the silence of a watch would wrongly mean "unchanged". A stale
@@ -83,7 +83,7 @@ class CallReader(ABC):
         has_news = not has_leader
         if self._consistency is Consistency.STALE:
             has_news = has_leader if self.is_cut_off else is_cut_off
-        if (has_news and self._is_watch) or not self._has_same_rights():
+        if (has_news and self._is_watch) or not self._has_same_permissions():
             self._interrupt()
 
     @property
@@ -91,47 +91,47 @@ class CallReader(ABC):
         """Tokens are ignored while access control is off."""
         return self._token if self._hub.callers.is_on else ""
 
-    def _has_same_rights(self) -> bool:
-        if self._rights is EVERYBODY:  # it never ends: access control was off, or the down policy has allowed the call
+    def _has_same_permissions(self) -> bool:
+        if self._permissions is EVERYBODY:  # it never ends: access control was off, or the down policy has allowed the call
             return not (self._hub.callers.is_on and self._hub.upstream)
-        return self._rights.is_current
+        return self._permissions.is_current
 
     async def _read(self, *, subscribes: bool) -> Reading:
         """Reads as fresh as requested, and again if the permissions have changed meanwhile."""
         while True:
-            self._rights = await self._hub.callers.rights(self._secret)
-            self._topics = self._rights.see((self._topic,))
-            self._take_caller(self._rights.caller)
+            self._permissions = await self._hub.callers.permissions(self._secret)
+            self._topics = self._permissions.see((self._topic,))
+            self._take_caller(self._permissions.caller)
             if subscribes:
                 self._hub.subscribe(self._topics)
             try:
                 reading = await self._hub.read(self._topics, self._consistency, timeout_s=self._timeout_s)
             except RostraError:
-                if self._has_same_rights():
+                if self._has_same_permissions():
                     raise
             else:
-                if self._has_same_rights():
+                if self._has_same_permissions():
                     return reading
 
     async def _wait(self, changed: Callable[[Reading], bool], timeout_s: float) -> Reading | None:
         """Returns the reading for which ``changed`` is true. Returns None after a timeout or an interruption."""
-        if not self._has_same_rights():
+        if not self._has_same_permissions():
             return None
         with suppress(TimeoutError, NotReady):
             async with asyncio.timeout(None) as self._interruption:
-                forget = self._rights.listen(self._interrupt)
+                forget = self._permissions.listen(self._interrupt)
                 self._waiting.add(self)
                 try:
                     reading = await self._hub.wait(self._topics, changed, timeout_s=timeout_s)
                 except RostraError:
-                    if self._has_same_rights():
+                    if self._has_same_permissions():
                         raise
                     return None
                 finally:
                     self._interruption = None
                     self._waiting.remove(self)
                     forget()
-            if self._has_same_rights() and reading.views[0].history and changed(reading):  # a dropped view is not an empty list
+            if self._has_same_permissions() and reading.views[0].history and changed(reading):  # a dropped view is not an empty list
                 return reading
         return None
 

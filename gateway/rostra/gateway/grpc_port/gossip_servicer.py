@@ -1,6 +1,6 @@
 """GossipService on the public listener, with access control. The gossip role answers, in this process or another one; this module leaves
 out what the token of the request may not read. A stream of changes needs the right on all names: with a part of them, the client's list
-would be wrong after a change of its rights.
+would be wrong after a change of its permissions.
 
 The role listener offers the service without this, because the roles of the node themselves use it there.
 """

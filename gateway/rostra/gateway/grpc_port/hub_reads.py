@@ -72,9 +72,9 @@ class HubReader(CallReader):
             known_leader=reading.contact.known_leader,
             last_contact_ms=reading.contact.last_contact_ms,
             consistency=common_pb2.Consistency.ValueType(self._consistency.value),
-            may_hide=self._may_hide or (self._rights is EVERYBODY and view.hides),  # the down policy uses the anonymous token's view
+            may_hide=self._may_hide or (self._permissions is EVERYBODY and view.hides),  # the down policy uses the anonymous token's view
         )
-        return ServiceState(view, meta, self._rights.caller)
+        return ServiceState(view, meta, self._permissions.caller)
 
 
 def _version(reading: Reading) -> tuple[int, int]:

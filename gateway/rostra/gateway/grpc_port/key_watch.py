@@ -76,14 +76,14 @@ class KeyWatch(CallReader):
 
     def _report_missing_permissions(self, response: Encoded) -> None:
         """In report mode, all tokens share one view, so the server checks none of them."""
-        if isinstance(caller := self._rights.caller, ReportingCaller):
+        if isinstance(caller := self._permissions.caller, ReportingCaller):
             message = WatchKeysResponse.FromString(bytes(response))
             for key in (*(record.key for record in message.changed), *message.removed):
                 caller.allows(Resource.KEY, Level.READ, rule_name(key))
 
     async def _catch_up(self, feed: KeyFeed, *, is_confirmed: bool) -> AsyncGenerator[Encoded, None]:
         """Yields what the client lacks. Stops early if the permissions change, or the view is dropped."""
-        while self._has_same_rights() and feed.history:
+        while self._has_same_permissions() and feed.history:
             if not self._history and self.position is not None:
                 self._history = feed.history
                 if not await feed.can_resume(self.position, self._resume):

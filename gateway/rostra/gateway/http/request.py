@@ -18,7 +18,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.text.durations import parse_duration
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.heads import BAD_ESCAPE
-from rostra.views.access.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, TokenPermissions
 
 MAX_INDEX: Final = 2**64 - 1
 MIN_WAIT_S: Final = 0.001
@@ -84,7 +84,7 @@ NO_PARAMETERS: Final = Parameters()
 class Request(Struct, frozen=True):
     """One request. ``tail`` is the rest of the path after the prefix of the route, percent-decoded. ``raw_path`` is the path as the client
     wrote it. Header names are in lower case. For a route that streams its body, ``stream`` yields the body and ``body`` is empty.
-    ``secret`` is the token that the request acts for, and ``rights`` what it may do."""
+    ``secret`` is the token that the request acts for, and ``permissions`` what it may do."""
 
     method: str = "GET"
     path: str = ""
@@ -96,11 +96,11 @@ class Request(Struct, frozen=True):
     raw_path: bytes = b""
     stream: AsyncIterator[bytes] | None = None
     secret: str = ""
-    rights: Rights = EVERYBODY
+    permissions: TokenPermissions = EVERYBODY
 
-    def acting(self, secret: str, rights: Rights) -> Request:
-        """The request with the rights of its token."""
-        return replace(self, secret=secret, rights=rights)
+    def acting(self, secret: str, permissions: TokenPermissions) -> Request:
+        """The request with the permissions of its token."""
+        return replace(self, secret=secret, permissions=permissions)
 
 
 def clean_path(raw_path: bytes) -> bytes:

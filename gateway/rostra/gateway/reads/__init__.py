@@ -4,7 +4,7 @@
 ``read``        a prepared read
 ``plain``       the forms of small reads without a view; ``key_values`` is the JSON of keys
 ``anonymous``   whether an answer is incomplete because its request has no token
-``hidden``      whether a list of keys or sessions may lack entries for want of rights
+``hidden``      whether a list of keys or sessions may lack entries for want of permissions
 ``batches``     reads that share a barrier
 ``reads``       the answer to a read: cached, rendered at once, or in slices
 ``resultsets``  the current answer to each read, and its index

@@ -12,7 +12,7 @@ from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.common.model.keys import key_bytes, rule_prefix
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.gateway.http.answer import Header
-from rostra.views.access.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.view import View
 
 NEEDS_TOKEN: Final[Header] = (b"X-Rostra-Needs-Token", b"true")
@@ -28,13 +28,13 @@ class TokenNeed(enum.IntEnum):
     """Also if its views are empty: the anonymous token may not read what would appear there."""
 
 
-def token_need(rights: Rights, topics: Sequence[Topic], *, has_filter: bool) -> TokenNeed:
+def token_need(permissions: TokenPermissions, topics: Sequence[Topic], *, has_filter: bool) -> TokenNeed:
     """A filter may select only what the anonymous token may read, so hidden entries mean nothing for it."""
-    if rights is EVERYBODY:  # the catalog may enforce access control before this process knows it
+    if permissions is EVERYBODY:  # the catalog may enforce access control before this process knows it
         return TokenNeed.IF_HIDDEN
-    if not is_anonymous(rights.caller):
+    if not is_anonymous(permissions.caller):
         return TokenNeed.NEVER
-    if any(_lacks_right(rights.caller, topic) for topic in topics):
+    if any(_lacks_right(permissions.caller, topic) for topic in topics):
         return TokenNeed.IF_EMPTY_OR_HIDDEN
     return TokenNeed.NEVER if has_filter else TokenNeed.IF_HIDDEN
 

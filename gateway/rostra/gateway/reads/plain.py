@@ -17,7 +17,7 @@ from rostra.gateway.reads.key_values import keys_json, list_answer, names_json, 
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import LEVEL, contact_headers
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 from rostra.views.view import View
 
 LONGEST_NAME: Final = 1024
@@ -61,13 +61,13 @@ class NameForm(Struct, frozen=True, kw_only=True):
     """The filter expression."""
     match: Match | None
 
-    def answer(self, topic: Topic, view: View, contact: Contact, rights: Rights) -> Answer:
+    def answer(self, topic: Topic, view: View, contact: Contact, permissions: TokenPermissions) -> Answer:
         """The answer, not compressed."""
         views = (view,)
         body = self.lookup.render(views, self.match)
         headers = (LEVEL[self.consistency], *contact_headers(view.index or 1, contact))
         if view.hides or not len(view):
-            need = token_need(rights, (topic,), has_filter=bool(self.text))
+            need = token_need(permissions, (topic,), has_filter=bool(self.text))
             headers = (*need_headers(need, views), *((FILTERED,) if view.hides else ()), *headers)
         return json_answer(indent_json(body) if self.pretty else body, headers=headers)
 

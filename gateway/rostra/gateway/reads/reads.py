@@ -48,7 +48,7 @@ from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSe
 from rostra.gateway.reads.slices import Slices, is_quick
 from rostra.gateway.reads.view_warmup import READS_PER_VIEW, ViewWarmup
 from rostra.gateway.settings import GatewaySettings
-from rostra.views.access.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.barriers import Barrier
 from rostra.views.reader import BarrierReader, Reading
 
@@ -160,16 +160,16 @@ class Reads:
         cacheable: bool = False,
         near: str = "",
         gzip: bool = False,
-        rights: Rights = EVERYBODY,
+        permissions: TokenPermissions = EVERYBODY,
         limited: tuple[bool, ...] = (),
     ) -> Read:
-        """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, unless the lookup applies it. ``rights``
+        """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, unless the lookup applies it. ``permissions``
         decide what the answer shows."""
-        topics = rights.see(lookup.topics)
+        topics = permissions.see(lookup.topics)
         render = (lookup.whole or lookup.render) if match is None else partial(lookup.render, match=match)
         key_bytes = len(repr((lookup.key, text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
         results = self.results.get((topics, lookup.key, text), render, lookup.signal, lookup.since, key_bytes)
-        need = token_need(rights, topics, has_filter=bool(text))
+        need = token_need(permissions, topics, has_filter=bool(text))
         return Read(lookup, results, options, topics=topics, text=text, match=match, pretty=pretty, cacheable=cacheable, near=near,
                     gzip=gzip, token_need=need, limited=limited)  # fmt: skip
 

@@ -1,7 +1,8 @@
 """Answers a small read from the catalog of this process straight from the bytes of the request (docs/design/gateway.md).
 
 For a request with known headers, route and query, the steps of a ``Cycle`` would decide the same each time: no rule refuses it, and it has
-this form. So the memo keeps that decision. Only the name, the token and the trace differ. The catalog checks the rights of each request.
+this form. So the memo keeps that decision. Only the name, the token and the trace differ. The catalog checks the permissions of each
+request.
 """
 
 from __future__ import annotations
@@ -81,8 +82,8 @@ class AtOnce:
             if isinstance(form, KeyForm):
                 answer = self._plain.keys_now(form, name, secret) if name or form.is_list else None
             else:
-                rights = self._guard.rights_now(secret)
-                answer = None if rights is None else self._plain.name_now(form, name.decode(), secret, rights)
+                permissions = self._guard.permissions_now(secret)
+                answer = None if permissions is None else self._plain.name_now(form, name.decode(), secret, permissions)
                 if answer is None:
                     self._leave_to_views(name)
         except Exception:  # the usual steps meet the defect again, and report it

@@ -1,7 +1,7 @@
 """The steps of every request after its head is parsed: rules, token, route, answer.
 
-A task can answer every request (``_answer``). But a task costs more than the most frequent requests themselves. So if the rights of the
-token are known, and the route gives a read of views or a small plain read, the request waits without one.
+A task can answer every request (``_answer``). But a task costs more than the most frequent requests themselves. So if the permissions of
+the token are known, and the route gives a read of views or a small plain read, the request waits without one.
 
 A *plain* read gets its records from the catalog instead of a view. Its *form* is what the route and the query decide, for any name.
 docs/design/gateway.md#read-paths lists all paths.
@@ -29,7 +29,7 @@ from rostra.gateway.server.reply import ClientGone, Reply
 from rostra.gateway.server.request_log import StartedRequest
 from rostra.gateway.server.router import response_key
 from rostra.gateway.server.view_reads import KeyViewRead, ViewRead
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 
 STREAM_BUFFER_BYTES: Final = 256 * 1024
 """Buffered bytes of a streamed body at which reading from the client pauses."""
@@ -116,16 +116,16 @@ class Cycle(Reply):
             self.fail(error)
 
     def _answer_unchanged(self, route: Route, version: object) -> None:
-        """Sends the last response, if neither its source nor the token's rights have changed."""
+        """Sends the last response, if neither its source nor the token's permissions have changed."""
         listener = self.listener
         request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
         is_plain = self.connection is KEEPS and not (self.trace and is_recording())  # a recorded trace shows the service
         if request is None or not is_plain or (key := response_key(self.head, request.secret)) is None:
             self.answer_in_task()
-        elif response := listener.last_responses.find(key, (version, request.rights)):
+        elif response := listener.last_responses.find(key, (version, request.permissions)):
             listener.at_end_of_turn(partial(self.write, response))
         else:
-            self.send_later(partial(self._answer_and_keep, key, (version, request.rights)))
+            self.send_later(partial(self._answer_and_keep, key, (version, request.permissions)))
 
     async def _answer_and_keep(self, key: object, version: object) -> Answer | StreamedAnswer:
         answer = await self._answer(may_block=False)
@@ -146,44 +146,48 @@ class Cycle(Reply):
         if read is None:
             return False
         if isinstance(read, KeyForm):
-            return self._read_plainly(read, request.secret, request.rights)
-        if read.results.index or (form := form_of(read)) is None or not self._read_plainly(form, request.secret, request.rights):
-            self._read_views(read, request.rights)
+            return self._read_plainly(read, request.secret, request.permissions)
+        if read.results.index or (form := form_of(read)) is None or not self._read_plainly(form, request.secret, request.permissions):
+            self._read_views(read, request.permissions)
         return True
 
     def _read_in_form(self, form: Form) -> bool:
-        """Skips the steps by which an earlier request has found the form. The guard has nothing to refuse: the rights of a read only hide
-        records, or are decided by the catalog."""
+        """Skips the steps by which an earlier request has found the form. The guard has nothing to refuse: the permissions of a read only
+        hide records, or are decided by the catalog."""
         guard, head = self.listener.guard, self.head
         assert head.parameters is not None
         secret = guard.secret_in(head.parameters, head.headers)
-        if (rights := guard.rights_now(secret)) is None:
+        if (permissions := guard.permissions_now(secret)) is None:
             return False
-        if not isinstance(form, KeyForm) and (read := self.listener.router.known_read(head, rights)) is not None and read.results.index:
-            self._read_views(read, rights)
+        if (
+            not isinstance(form, KeyForm)
+            and (read := self.listener.router.known_read(head, permissions)) is not None
+            and read.results.index
+        ):
+            self._read_views(read, permissions)
             return True
         is_repeated = (
             isinstance(form, KeyForm) and self.listener.plain_reads.is_repeated(head, form) and not (self.trace and is_recording())
         )
-        if is_repeated and (read := self.listener.router.key_read(head, secret, rights)) is not None:
+        if is_repeated and (read := self.listener.router.key_read(head, secret, permissions)) is not None:
             self.way = "view"
-            ask = partial(self._read_key_plainly, form, secret, rights)
-            self.listener.batches[form.consistency].join(KeyViewRead(self, read, rights, ask, _may_block=False))
+            ask = partial(self._read_key_plainly, form, secret, permissions)
+            self.listener.batches[form.consistency].join(KeyViewRead(self, read, permissions, ask, _may_block=False))
             return True
-        return self._read_plainly(form, secret, rights)
+        return self._read_plainly(form, secret, permissions)
 
-    def _read_key_plainly(self, form: Form, secret: str, rights: Rights, *, may_block: bool = False) -> None:
-        if not (rights.is_current and self._read_plainly(form, secret, rights)):
+    def _read_key_plainly(self, form: Form, secret: str, permissions: TokenPermissions, *, may_block: bool = False) -> None:
+        if not (permissions.is_current and self._read_plainly(form, secret, permissions)):
             self.answer_in_task(may_block=may_block)
 
-    def _read_views(self, read: Read, rights: Rights) -> None:
+    def _read_views(self, read: Read, permissions: TokenPermissions) -> None:
         self.way = "view"
-        self._view_read = ViewRead(self, read, rights, self.answer_in_task, _may_block=read.options.index > 0)
+        self._view_read = ViewRead(self, read, permissions, self.answer_in_task, _may_block=read.options.index > 0)
         self._view_read.start()
 
-    def _read_plainly(self, form: Form, secret: str, rights: Rights) -> bool:
+    def _read_plainly(self, form: Form, secret: str, permissions: TokenPermissions) -> bool:
         self.way = "catalog"
-        if self.listener.plain_reads.begin(self, form, secret, rights):
+        if self.listener.plain_reads.begin(self, form, secret, permissions):
             return True
         self.way = "route"
         return False

@@ -157,8 +157,8 @@ class HttpListener:
         self.clients.remove(connection.peer, connection.use)
 
     def forget_unused(self) -> None:
-        """Empties the tables that hold secrets and rights of tokens, which may be deleted by now. So each read that is still in use asks
-        for its result set again."""
+        """Empties the tables that hold secrets and permissions of tokens, which may be deleted by now. So each read that is still in use
+        asks for its result set again."""
         self.memo.clear()
         self.last_responses.clear()
         self.router.forget()

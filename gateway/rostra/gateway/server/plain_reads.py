@@ -1,8 +1,8 @@
 """Small reads without a view or a task: keys, short lists of keys, and the first reads of a service or node (docs/architecture.md).
 
-The catalog selects the records with the rights of the token, and the form of the read translates them. A catalog in this process that is
-fresh enough answers within the call. Otherwise the read takes one exchange: a name is a question of the hub, which keeps the answer for an
-outage, and the keys of one turn of the event loop share a call. A task takes over what is large or refused.
+The catalog selects the records with the permissions of the token, and the form of the read translates them. A catalog in this process that
+is fresh enough answers within the call. Otherwise the read takes one exchange: a name is a question of the hub, which keeps the answer for
+an outage, and the keys of one turn of the event loop share a call. A task takes over what is large or refused.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.slices import SMALL
 from rostra.gateway.server.router import Head
 from rostra.views import answer as first
-from rostra.views.access.callers import EVERYBODY, RecoveryRights, Rights
+from rostra.views.access.callers import EVERYBODY, RecoveryPermissions, TokenPermissions
 from rostra.views.metrics import count_request
 from rostra.views.reader import Reading
 from rostra.views.reads.topic_resolver import is_node_id
@@ -67,7 +67,7 @@ class _Asked(Struct, frozen=True):
 
     cycle: Asker
     form: KeyForm
-    rights: Rights
+    permissions: TokenPermissions
 
 
 _Question: TypeAlias = tuple[bytes | KeyPrefix, str]
@@ -98,20 +98,25 @@ class PlainReads:
         self._read_hint = read_hint
         self._reads_of: dict[object, int] = {}
 
-    def begin(self, cycle: Asker, form: Form, secret: str, rights: Rights) -> bool:
+    def begin(self, cycle: Asker, form: Form, secret: str, permissions: TokenPermissions) -> bool:
         """Answers a request, now or later. Returns False, and does nothing, if it needs a view or a task. Raises ``PermissionDenied``."""
         if isinstance(form, KeyForm):
-            return self._read_keys(cycle, form, secret, rights)
-        return self._read_name(cycle, form, secret, rights)
+            return self._read_keys(cycle, form, secret, permissions)
+        return self._read_name(cycle, form, secret, permissions)
 
     # A service or node
 
-    def name_now(self, form: NameForm, name: str, secret: str, rights: Rights) -> Answer | None:
+    def name_now(self, form: NameForm, name: str, secret: str, permissions: TokenPermissions) -> Answer | None:
         """The answer to the first read of a name, if the catalog of this process can give it within the call. A stale read is left to the
         views: they may lag, and it never goes back."""
         near, first_reads = self._near, self._reads.first_reads
-        topic = Topic(form.kind, name, rights.visible.get(form.kind, ""))
-        if near is None or first_reads.was_read(topic) or form.consistency is Consistency.STALE or not self._is_plain(form, topic, rights):
+        topic = Topic(form.kind, name, permissions.visible.get(form.kind, ""))
+        if (
+            near is None
+            or first_reads.was_read(topic)
+            or form.consistency is Consistency.STALE
+            or not self._is_plain(form, topic, permissions)
+        ):
             return None
         contact = near.fresh_now(form.consistency)
         found = contact and near.select(Topic(form.kind, name.lower()), secret)
@@ -119,36 +124,40 @@ class PlainReads:
             return None
         view = first.Answer(topic, index=found.index, entries=found.entries)
         view.hides = found.hides
-        answer = form.answer(topic, view, contact, rights)
+        answer = form.answer(topic, view, contact, permissions)
         first_reads.note(topic)
         count_request()
         return answer
 
-    def _read_name(self, cycle: Asker, form: NameForm, secret: str, rights: Rights) -> bool:
+    def _read_name(self, cycle: Asker, form: NameForm, secret: str, permissions: TokenPermissions) -> bool:
         if self._near is None:
-            topic = Topic(form.kind, cycle.head.tail, rights.visible.get(form.kind, ""))
-            tell = partial(self._told, cycle, form, topic, rights)
-            return self._is_plain(form, topic, rights) and self._reader.ask(topic, tell, form.consistency)
-        if (answer := self.name_now(form, cycle.head.tail, secret, rights)) is not None:
+            topic = Topic(form.kind, cycle.head.tail, permissions.visible.get(form.kind, ""))
+            tell = partial(self._told, cycle, form, topic, permissions)
+            return self._is_plain(form, topic, permissions) and self._reader.ask(topic, tell, form.consistency)
+        if (answer := self.name_now(form, cycle.head.tail, secret, permissions)) is not None:
             cycle.send(answer)
         return answer is not None
 
-    def _is_plain(self, form: NameForm, topic: Topic, rights: Rights) -> bool:
+    def _is_plain(self, form: NameForm, topic: Topic, permissions: TokenPermissions) -> bool:
         """False if views have answered this read: their index may be below that of the topic, and an index never falls."""
         if not 0 < len(topic.name) <= LONGEST_NAME or (form.kind is TopicKind.NODE and is_node_id(topic.name)):
             return False
-        return not isinstance(rights, RecoveryRights) and not self._reads.results.has_answered(((topic,), form.lookup.key, form.text))
+        return not isinstance(permissions, RecoveryPermissions) and not self._reads.results.has_answered(
+            ((topic,), form.lookup.key, form.text)
+        )
 
-    def _told(self, cycle: Asker, form: NameForm, topic: Topic, rights: Rights, outcome: Reading | RostraError | None) -> None:
+    def _told(
+        self, cycle: Asker, form: NameForm, topic: Topic, permissions: TokenPermissions, outcome: Reading | RostraError | None
+    ) -> None:
         if cycle.is_gone:
             return
         try:
-            if outcome is None or not rights.is_current or isinstance(outcome, PermissionDenied):
+            if outcome is None or not permissions.is_current or isinstance(outcome, PermissionDenied):
                 cycle.answer_in_task()
             elif isinstance(outcome, RostraError):
                 self._fail_name(cycle, form, outcome)
             elif len(view := outcome.views[0]) <= SMALL or (not view.lasts and may_begin_request()):
-                cycle.send(form.answer(topic, view, outcome.contact, rights))
+                cycle.send(form.answer(topic, view, outcome.contact, permissions))
             else:
                 cycle.answer_in_task()
         except Exception as error:
@@ -187,7 +196,7 @@ class PlainReads:
         count_request()
         return form.answer(wanted, found, contact)
 
-    def _read_keys(self, cycle: Asker, form: KeyForm, secret: str, rights: Rights) -> bool:
+    def _read_keys(self, cycle: Asker, form: KeyForm, secret: str, permissions: TokenPermissions) -> bool:
         name = plain_key(cycle.head.raw_path)
         if name is None or not (name or form.is_list):
             return False
@@ -195,16 +204,16 @@ class PlainReads:
         if self._near is not None and not needs_span and (answer := self.keys_now(form, name, secret)) is not None:
             cycle.send(answer)
             return True
-        if rights is not EVERYBODY:  # so a refusal needs no server
+        if permissions is not EVERYBODY:  # so a refusal needs no server
             if not form.is_list:
-                rights.caller.require(Resource.KEY, Level.READ, rule_name(name))
-            elif not rights.caller.permissions[Resource.KEY].allows_all(rule_prefix(name), Level.READ):
+                permissions.caller.require(Resource.KEY, Level.READ, rule_name(name))
+            elif not permissions.caller.permissions[Resource.KEY].allows_all(rule_prefix(name), Level.READ):
                 return False
         line = (form.consistency, form.is_list)
         if (batch := self._filling.get(line)) is None:
             batch = self._filling[line] = {}
             self._spawn(self._ask(line))
-        batch.setdefault((form.wanted(name), secret), []).append(_Asked(cycle, form, rights))
+        batch.setdefault((form.wanted(name), secret), []).append(_Asked(cycle, form, permissions))
         return True
 
     async def _ask(self, line: _Line) -> None:
@@ -242,7 +251,7 @@ async def _answer(batch: _Batch, questions: Sequence[_Question], found: FoundKey
             if cycle.is_gone:
                 continue
             try:
-                if result is None or not asked.rights.is_current:
+                if result is None or not asked.permissions.is_current:
                     cycle.answer_in_task()
                 else:
                     cycle.send(asked.form.answer(question[0], result, found.contact))

@@ -27,7 +27,7 @@ from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.rules import READING_METHODS, Rules
 from rostra.gateway.server.unserved import unserved_answer
 from rostra.gateway.settings import GatewaySettings
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 
 KEYS: Final = b"/v1/kv/"
 _BEFORE_KEYS: Final = (KEYS, b"/v1/kv-history/", b"/v1/operator/kv-history/")
@@ -115,25 +115,25 @@ class Router:
             return None
         return self.forms.get((head.route.path, head.query, _varying(head.headers)))
 
-    def known_read(self, head: Head, rights: Rights) -> Read | None:
+    def known_read(self, head: Head, permissions: TokenPermissions) -> Read | None:
         """The read that an earlier request for this URL has prepared."""
-        return self.prepared.get(_place(head, rights))
+        return self.prepared.get(_place(head, permissions))
 
-    def key_read(self, head: Head, secret: str, rights: Rights) -> Read | None:
+    def key_read(self, head: Head, secret: str, permissions: TokenPermissions) -> Read | None:
         """The read of one key from its view. Raises ``PermissionDenied``."""
-        place = _place(head, rights)
+        place = _place(head, permissions)
         if place not in self._key_reads and head.route is not None and head.route.read_view is not None:
             if len(self._key_reads) >= MAX_PREPARED:
                 self._key_reads.clear()
-            self._key_reads[place] = head.route.read_view(head.request(b"", "").acting(secret, rights))
+            self._key_reads[place] = head.route.read_view(head.request(b"", "").acting(secret, permissions))
         return self._key_reads.get(place)
 
     def prepare(self, head: Head, request: Request) -> Read | KeyForm | None:
         """The read of an admitted request; None if it needs the handler of its route. Equal requests share it, if they have the same
-        rights, or see the same and the route permits it. Notes its form for requests with other names."""
+        permissions, or see the same and the route permits it. Notes its form for requests with other names."""
         if head.route is None or head.route.read is None:
             return None
-        place = _place(head, request.rights)
+        place = _place(head, request.permissions)
         varying = place[2]
         read: Read | KeyForm | None = self.prepared.get(place)
         if read is None and (read := head.route.read(request)) is not None:
@@ -211,9 +211,9 @@ def _varying(headers: Mapping[str, str]) -> tuple[str | None, ...]:
     return () if READ_HEADERS.isdisjoint(headers) else tuple(map(headers.get, READ_HEADERS))
 
 
-def _place(head: Head, rights: Rights) -> tuple[bytes, object, tuple[str | None, ...]]:
+def _place(head: Head, permissions: TokenPermissions) -> tuple[bytes, object, tuple[str | None, ...]]:
     kind = head.route and head.route.read_shared_by
-    return head.url, (kind and rights.visible.get(kind)) or rights, _varying(head.headers)
+    return head.url, (kind and permissions.visible.get(kind)) or permissions, _varying(head.headers)
 
 
 def response_key(head: Head, secret: str) -> object:

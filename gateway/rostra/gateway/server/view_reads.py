@@ -16,17 +16,17 @@ from rostra.gateway.reads.parking import Parked
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.slices import can_park, has_turn, is_quick
 from rostra.gateway.server.reply import Reply
-from rostra.views.access.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.barriers import Barrier
 from rostra.views.reader import Reading
 
 
 class ViewRead(Struct, eq=False):
-    """``_read`` was prepared for ``_rights``. If these change, or the read is slow, ``_answer_in_task`` takes the request over."""
+    """``_read`` was prepared for ``_permissions``. If these change, or the read is slow, ``_answer_in_task`` takes the request over."""
 
     _reply: Reply
     _read: Read
-    _rights: Rights
+    _permissions: TokenPermissions
     _answer_in_task: Callable[..., None]
     _may_block: bool
     _forget: Callable[[], None] | None = None
@@ -56,9 +56,9 @@ class ViewRead(Struct, eq=False):
         loading, self._loading = self._loading, None
         if loading is not None:
             loading.cancel()
-        self._forget_rights()
+        self._forget_permissions()
 
-    def _forget_rights(self) -> None:
+    def _forget_permissions(self) -> None:
         if self._forget is not None:
             self._forget()
             self._forget = None
@@ -71,7 +71,7 @@ class ViewRead(Struct, eq=False):
     @property
     def shared_read(self) -> Read | None:
         """The read, if all requests for it get the same bytes; else None."""
-        return self._read if self._reply.connection is KEEPS and not self._may_block and self._rights.is_current else None
+        return self._read if self._reply.connection is KEEPS and not self._may_block and self._permissions.is_current else None
 
     def write(self, encoded: bytes) -> None:
         self._reply.write(encoded)
@@ -108,11 +108,11 @@ class ViewRead(Struct, eq=False):
             return
         read = self._read
         try:
-            reading = self._reply.listener.reads.reader.peek(read.topics, barrier) if self._rights.is_current else None
+            reading = self._reply.listener.reads.reader.peek(read.topics, barrier) if self._permissions.is_current else None
         except RostraError as error:  # too many topics are subscribed
             self.fail(error)
             return
-        if reading is not None or not self._rights.is_current or read.options.max_stale_s:
+        if reading is not None or not self._permissions.is_current or read.options.max_stale_s:
             self._answer(reading)
         elif self._may_block:
             self._loading = self._reply.listener.spawn(self._load())
@@ -124,10 +124,10 @@ class ViewRead(Struct, eq=False):
         try:
             reading = await self._reply.listener.reads.reader.read(self._read.topics, self._read.consistency)
             self._loading = None
-            self._answer(reading if self._rights.is_current else None)
+            self._answer(reading if self._permissions.is_current else None)
         except Exception as error:
             self._loading = None
-            if self._rights.is_current and not isinstance(error, PermissionDenied):
+            if self._permissions.is_current and not isinstance(error, PermissionDenied):
                 self.fail(error)
             else:
                 self._answer(None)
@@ -148,10 +148,10 @@ class ViewRead(Struct, eq=False):
         except RostraError as error:
             self._reply.fail(error)
             return
-        if self._rights is not EVERYBODY:
-            self._forget = self._rights.listen(self._rights_changed)
+        if self._permissions is not EVERYBODY:
+            self._forget = self._permissions.listen(self._permissions_changed)
 
-    def _rights_changed(self) -> None:
+    def _permissions_changed(self) -> None:
         """Answers a parked request with what the token may see now, or with an error."""
         self.leave()
         self._answer_in_task(may_block=False)
@@ -159,7 +159,7 @@ class ViewRead(Struct, eq=False):
     def _due(self, reading: Reading | None, answers: dict[Read, bytes]) -> None:
         """Ends the parking: the answer changed, or, without a reading, the time is up. Then the read starts once more."""
         self._parked, self._may_block = None, False
-        self._forget_rights()
+        self._forget_permissions()
         if reading is None:
             self.start()
         elif self._reply.connection is KEEPS and (known := answers.get(self._read)):

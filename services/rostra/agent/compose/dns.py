@@ -30,7 +30,7 @@ from rostra.dns.query_runner import QueryRunner
 from rostra.dns.role import DnsRole
 from rostra.errors import ConfigError
 from rostra.v1.dns_pb2_grpc import add_DnsServiceServicer_to_server
-from rostra.views.access.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.hub import Hub
 from rostra.views.preloader import Preloader
@@ -48,7 +48,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:
         for_callers=Readers(LimitedReader(hub, hub.callers, TOKEN.get), LimitedDatacenters(views.datacenters, TOKEN.get)),
         queries=QueryRunner(views.queries, process.identity.name, token),
         ports=process.ports("dns"),
-        knows_token=lambda: not has_acl or hub.callers.rights_now(token()) is not None,
+        knows_token=lambda: not has_acl or hub.callers.permissions_now(token()) is not None,
         first_lookups=FirstLookups(hub) if _preloads(process) else None,
     )
     process.reloader.register(lambda new: replace(settings, **asdict(new.dns)), prepare=role.prepare)
@@ -73,11 +73,11 @@ def _preloads(process: ProcessContext) -> bool:
 
 
 def _build_preloader(process: ProcessContext, hub: Hub) -> Preloader:
-    def rights() -> Rights | None:
-        return EVERYBODY if process.tokens is None else hub.callers.rights_now(process.dns_token())
+    def permissions() -> TokenPermissions | None:
+        return EVERYBODY if process.tokens is None else hub.callers.permissions_now(process.dns_token())
 
     # Without stale reads, each lookup needs the catalog anyway.
-    return Preloader(hub, rights, is_useful=lambda: process.reloader.loaded.settings.dns.allow_stale)
+    return Preloader(hub, permissions, is_useful=lambda: process.reloader.loaded.settings.dns.allow_stale)
 
 
 def _settings(process: ProcessContext) -> DnsSettings:

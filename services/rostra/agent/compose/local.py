@@ -67,7 +67,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
     hub.callers.listen(count_change)  # this service filters the list by the token
     count_change()
     if process.tokens is not None:
-        process.tokens.listen(role.rights_changed)
+        process.tokens.listen(role.permissions_changed)
         process.tokens.listen(count_change)
     process.reloader.register(process.node_record, apply=role.update_node)
     process.reloader.register(

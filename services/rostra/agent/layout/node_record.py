@@ -16,7 +16,7 @@ from grpc import aio
 from rostra.agent.context import ProcessContext
 from rostra.agent.control import Control
 from rostra.agent.housekeeping import ROUND_S
-from rostra.agent.listeners.rights import ask_catalog
+from rostra.agent.listeners.authorizer import ask_catalog
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH
 from rostra.common.model.lag import Lag
 from rostra.common.model.proto import node_to_proto

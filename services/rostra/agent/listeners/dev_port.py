@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from rostra.agent.context import ProcessContext
-from rostra.agent.listeners.rights import ListenerAuthorizer
+from rostra.agent.listeners.authorizer import ListenerAuthorizer
 from rostra.common.access.levels import Level, Resource
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.listener.gate import Judges, Standing, guarded
@@ -21,13 +21,13 @@ READ_NODES: Final = Right(Resource.NODE, Level.READ)
 MANAGE: Final = Right(Resource.ACL, Level.WRITE)
 
 
-def dev_port_methods(process: ProcessContext, rights: ListenerAuthorizer) -> Handlers:
-    """Returns the guarded methods. ``rights`` also detects the ACLs of a cluster that this node has joined."""
+def dev_port_methods(process: ProcessContext, permissions: ListenerAuthorizer) -> Handlers:
+    """Returns the guarded methods. ``permissions`` also detects the ACLs of a cluster that this node has joined."""
     assert process.path is not None
     marker, handlers = process.path / ACL_MARKER, process.wiring.handlers
 
     async def standing(peer: Peer, context: Any) -> Standing:
-        return Standing.NO if rights.is_on or await on_disk(marker.exists) else Standing.FOR_NOW
+        return Standing.NO if permissions.is_on or await on_disk(marker.exists) else Standing.FOR_NOW
 
     rows = dict(offered(ListenerKind.ROLE_DOOR))
     for path, handler in handlers.methods.items():

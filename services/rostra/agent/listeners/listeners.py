@@ -32,7 +32,7 @@ from rostra.config.roles import CLIENT_ROLES
 from rostra.config.values import ALL_ROLES
 
 if TYPE_CHECKING:
-    from rostra.agent.listeners.rights import ListenerAuthorizer
+    from rostra.agent.listeners.authorizer import ListenerAuthorizer
     from rostra.agent.tls.peer_names import PeerNames
     from rostra.catalog.role import CatalogRole
     from rostra.consensus.etcd.role import EtcdRole
@@ -93,16 +93,16 @@ def _tcp_listeners(
     recipient: Recipient,
 ) -> Iterator[ProcessListener]:
     """Yields the server port, ``-grpc-addr`` and the port of ``-dev``, after the checks that they share."""
-    from rostra.agent.listeners.rights import ListenerAuthorizer, ask_catalog
+    from rostra.agent.listeners.authorizer import ListenerAuthorizer, ask_catalog
     from rostra.agent.tls.peer_names import PeerNames
     from rostra.views.access.senders import CachedSenders, ResolvedSenders
 
     settings, roles, identity = process.settings, process.settings.roles, process.identity
     expected = CertificateNames.of(identity.datacenter, settings.dns.domain)
     names, own, members = PeerNames(process.wiring.certificates, expected), process.wiring.certificates.internal_rpc, None
-    yield (rights := ListenerAuthorizer(process, lambda: bool(catalog and catalog.role.access.refusal)))
-    has_strangers = rights.is_on and not (own is not None and own.settings.verify_incoming)
-    senders = CachedSenders(hub.callers) if hub else ResolvedSenders(rights.resolve)
+    yield (permissions := ListenerAuthorizer(process, lambda: bool(catalog and catalog.role.access.refusal)))
+    has_strangers = permissions.is_on and not (own is not None and own.settings.verify_incoming)
+    senders = CachedSenders(hub.callers) if hub else ResolvedSenders(permissions.resolve)
     limits = partial(PortLimits, handshake_timeout_s=settings.limits.rpc_handshake_timeout_s, senders=senders if has_strangers else None)
     if settings.admission.is_on and own is not None:
         from rostra.agent.listeners.member_check import MemberCheck
@@ -110,7 +110,7 @@ def _tcp_listeners(
         yield (members := MemberCheck(own, expected.server, partial(ask_catalog, process)))
     if consensus and settings.ports.server > 0:
         address = host_port(host_for_agents(settings.addresses.bind, settings, identity), settings.ports.server)
-        served = _for_agents(process, _server_port(process, control, consensus.role, names, rights))
+        served = _for_agents(process, _server_port(process, control, consensus.role, names, permissions))
         if members is not None:
             served = members.before(served, ListenerKind.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
         server = Recipient(identity, ("gossip", "consensus", "catalog"), cluster=recipient.cluster)
@@ -123,11 +123,11 @@ def _tcp_listeners(
             recipient=server,
             limits=limits("server"),
         )
-    role_ports = {roles.grpc_addr: _role_listener_on_tcp(process, names, rights)} if roles.grpc_addr else {}
+    role_ports = {roles.grpc_addr: _role_listener_on_tcp(process, names, permissions)} if roles.grpc_addr else {}
     if has_dev_port := bool(roles.dev_addr) and process.directory is not None:
         from rostra.agent.listeners.dev_port import dev_port_methods
 
-        role_ports[roles.dev_addr] = dev_port_methods(process, rights)
+        role_ports[roles.dev_addr] = dev_port_methods(process, permissions)
     guard = partial(members.before, listener=ListenerKind.ROLE_DOOR) if members else None
     for address, handlers in role_ports.items():
         yield GrpcListener(
@@ -156,7 +156,7 @@ def _disconnection(control: Control, hub: Hub | None, engine: Engine | None) -> 
 
 
 def _server_port(
-    process: ProcessContext, control: Control, consensus: ConsensusRole | EtcdRole, names: PeerNames, rights: ListenerAuthorizer
+    process: ProcessContext, control: Control, consensus: ConsensusRole | EtcdRole, names: PeerNames, permissions: ListenerAuthorizer
 ) -> Handlers:
     """Returns the methods of port 8300. Calls for a catalog in another process are forwarded, so every server offers one."""
     from rostra.agent.listeners.operators_servicer import OperatorsByCatalog
@@ -182,9 +182,9 @@ def _server_port(
     async def standing(peer: Peer, context: Any) -> Standing:
         if names.can_tell:
             return Standing.YES if names.proves(peer, context.auth_context()) else Standing.NO
-        if rights.is_on:
+        if permissions.is_on:
             return await consensus.ticket_check.standing(context, needs_ticket=peer is Peer.AGENT)
-        return Standing.FOR_NOW if rights.may_change else Standing.YES
+        return Standing.FOR_NOW if permissions.may_change else Standing.YES
 
     if settings.acl.enabled and not names.can_tell:
         log.warning(
@@ -192,10 +192,10 @@ def _server_port(
             "servers: it gets all tokens, and can write to the log",
             extra={"advice": ADVICE},
         )
-    return guarded(handlers, ListenerKind.SERVER_PORT, Judges(standing, rights, for_tokens))
+    return guarded(handlers, ListenerKind.SERVER_PORT, Judges(standing, permissions, for_tokens))
 
 
-def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, rights: ListenerAuthorizer) -> Handlers:
+def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, permissions: ListenerAuthorizer) -> Handlers:
     """Returns the methods of ``-grpc-addr``. Its callers have no tickets, so only certificates can authenticate them."""
     address = process.settings.roles.grpc_addr
 
@@ -214,7 +214,7 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, rights: Lis
             "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
-    return guarded(process.wiring.handlers, ListenerKind.ROLE_DOOR, Judges(standing, rights))
+    return guarded(process.wiring.handlers, ListenerKind.ROLE_DOOR, Judges(standing, permissions))
 
 
 def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:

@@ -173,7 +173,7 @@ def _disk(disk: processes_pb2.ProcessDisk) -> Disk:
 
 
 class NodeServicer(processes_pb2_grpc.NodeServiceServicer):
-    """``caller`` returns the rights of the present request; None: access control is off."""
+    """``caller`` returns the permissions of the present request; None: access control is off."""
 
     def __init__(self, node: Node, name: str, caller: Callable[[], Awaitable[Caller | None]]) -> None:
         self._node = node

@@ -26,8 +26,8 @@ def for_level_4(record: Copied) -> Copied:
 
 
 def for_level_2(record: Copied) -> Copied:
-    """The record as servers of version 0.2 can store it, with the same rights. A copy that they refuse would hold up all later changes,
-    also the removal of a token."""
+    """The record as servers of version 0.2 can store it, with the same permissions. A copy that they refuse would hold up all later
+    changes, also the removal of a token."""
     if isinstance(record, Policy):
         return replace(record, name=record.name.replace("/", "_"))
     return replace(record, name="", account="") if isinstance(record, Token) else record

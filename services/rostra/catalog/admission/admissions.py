@@ -1,6 +1,6 @@
 """The catalog's part of admission: it makes invitations, and decides who joins and who gets a certificate (docs/design/admission.md).
 
-An invitation is a token without rights. So it is stored, found, listed, removed and expired like any token.
+An invitation is a token without permissions. So it is stored, found, listed, removed and expired like any token.
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ RETRY_S: Final = 0.1
 
 
 class Members:
-    """Checks no rights. The caller must have waited for a fresh state."""
+    """Checks no permissions. The caller must have waited for a fresh state."""
 
     def __init__(
         self, parts: CatalogParts, tracker: MemberTracker, consensus: ConsensusClient, gossip: GossipClient, heartbeats: Heartbeats

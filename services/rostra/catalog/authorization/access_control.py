@@ -102,7 +102,7 @@ class AccessControl:
 
     @property
     def is_open(self) -> bool:
-        """Whether a token without rights is allowed all but access control."""
+        """Whether a token without permissions is allowed all but access control."""
         return self._reports or not self._denies_by_default
 
     def close(self, refusal: str) -> None:
@@ -195,7 +195,7 @@ class AccessControl:
         return self._valid(secret_digest) or (self._stranger().token if self._reports else None)
 
     def linked_ids(self, token: Token) -> frozenset[str]:
-        """The keys of ``ACCESS_TOPIC`` on which the rights of a token depend, without its own."""
+        """The keys of ``ACCESS_TOPIC`` on which the permissions of a token depend, without its own."""
         return linked_ids(self._state().store.access, token)
 
     async def prepare(self, secret_digest: bytes) -> None:

@@ -35,7 +35,7 @@ LOOKUP_WORDS = {AccessKind.POLICY: "policy", AccessKind.ROLE: "role", AccessKind
 
 
 class ResolvedToken(Struct, frozen=True):
-    """A valid token with all that its rights follow from: its roles, and the policies of both."""
+    """A valid token with all that its permissions follow from: its roles, and the policies of both."""
 
     token: Token
     policies: tuple[Policy, ...]

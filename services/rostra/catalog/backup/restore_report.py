@@ -25,7 +25,7 @@ log = logging.getLogger("rostra.catalog")
 COMES: Final = "comes"
 GOES: Final = "goes"
 STAYS_DELETED: Final = "stays deleted"
-KEEPS_RIGHTS: Final = "keeps its present rights"
+KEEPS_PERMISSIONS: Final = "keeps its present rights"
 
 OWN_CLUSTER: Final = "Its clients need a new invitation. To keep them, bootstrap a new cluster with -init-from FILE"
 
@@ -70,7 +70,7 @@ class TrustReport:
             return "" if self._origin is Origin.OTHER and is_admission(token) else STAYS_DELETED
         if not _has(before, token):
             return COMES
-        return KEEPS_RIGHTS if now.links != token.links else ""
+        return KEEPS_PERMISSIONS if now.links != token.links else ""
 
     def _compare_grant(self, saved: AccessRecord, now: AccessRecord | None) -> None:
         if now is None:

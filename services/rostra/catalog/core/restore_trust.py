@@ -1,4 +1,4 @@
-"""What a restore keeps in a cluster that admits its nodes: members, invitations, and the rights of those who run it
+"""What a restore keeps in a cluster that admits its nodes: members, invitations, and the permissions of those who run it
 (docs/design/admission.md#restore).
 
 This is part of the state machine, so the rule at the top of ``state`` holds here too. It runs at the last part, and reads only the two
@@ -167,7 +167,8 @@ def _revived_named(saved: AccessTable[Named], now: AccessTable[Named], keys: Ite
 
 
 def _sift_grants(saved: AccessTables, now: AccessTables, moment: Moment, *, revives: bool) -> None:
-    """In the same cluster, what grants rights stays as it is now, or deleted. Only a policy returns: it grants nothing without a link."""
+    """In the same cluster, what grants permissions stays as it is now, or deleted. Only a policy returns: it grants nothing without a
+    link."""
     tables: tuple[tuple[AccessTable[Any], AccessTable[Any]], ...] = (
         (saved.roles, now.roles),
         (saved.auth_methods, now.auth_methods),
@@ -198,7 +199,7 @@ def _keep_tokens(saved: AccessTables, now: AccessTables, staying: Mapping[str, T
 
 
 def _without_dead_links(record: Linking, now: AccessTables, moment: Moment) -> Linking:
-    """A link to a deleted policy or role is still stored. It would grant rights again if the file brought that record back."""
+    """A link to a deleted policy or role is still stored. It would grant permissions again if the file brought that record back."""
     living = replace(record, policies=tuple(link for link in record.policies if link.id.lower() in now.policies))
     if isinstance(living, Token):
         living = replace(living, roles=tuple(link for link in living.roles if link.id.lower() in now.roles))

@@ -1,4 +1,4 @@
-"""The lists of CatalogService other than ``record_lists``. A ``Sieve`` selects the records. Where none fits, the rights also come
+"""The lists of CatalogService other than ``record_lists``. A ``Sieve`` selects the records. Where none fits, the permissions also come
 before ``wanted``, the filter expression, or that could tell what hidden records have."""
 
 from __future__ import annotations

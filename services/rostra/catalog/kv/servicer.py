@@ -8,7 +8,7 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
 
-from rostra.catalog.authorization.command_rights import find_refusals
+from rostra.catalog.authorization.command_permissions import find_refusals
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.node_operations import with_nodes_by_name
 from rostra.catalog.federation.datacenters import in_any_datacenter, stream_in_any_datacenter

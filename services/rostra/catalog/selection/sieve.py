@@ -1,6 +1,6 @@
-"""Applies rights, conditions and a filter to a page of records, in this order. Pure.
+"""Applies permissions, conditions and a filter to a page of records, in this order. Pure.
 
-The rights come first, or a filter could tell what hidden records have.
+The permissions come first, or a filter could tell what hidden records have.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Sieve:
         return self._matching([*map(wan_node, page)] if self._wan_addresses else page)
 
     def visible_nodes(self, page: list[Node]) -> list[Node]:
-        """Applies only the rights."""
+        """Applies only the permissions."""
         return self._visible(page, lambda caller, node: sees_node(caller, node.name))
 
     def summaries(self, page: list[ServiceSummary]) -> list[ServiceSummary]:

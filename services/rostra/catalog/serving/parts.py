@@ -21,7 +21,7 @@ from rostra.common.model.identity import Identity
 
 
 class CatalogParts(Struct, frozen=True, kw_only=True):
-    """``reads`` waits until the state of ``driver`` is fresh enough for a read. ``writes`` proposes commands, and checks no rights:
+    """``reads`` waits until the state of ``driver`` is fresh enough for a read. ``writes`` proposes commands, and checks no permissions:
     ``access`` knows what a request may do. ``audit`` records the writes of clients."""
 
     identity: Identity

@@ -9,7 +9,7 @@ from rostra.catalog.serving.write_service import ClientWrites
 
 
 class Servicer:
-    """``_writes`` checks the rights of the caller and records the write; ``_commands`` does neither. ``in_any_datacenter`` needs
+    """``_writes`` checks the permissions of the caller and records the write; ``_commands`` does neither. ``in_any_datacenter`` needs
     ``datacenters``."""
 
     def __init__(self, parts: CatalogParts) -> None:

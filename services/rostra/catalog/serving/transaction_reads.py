@@ -43,8 +43,8 @@ def visible_result(result: TransactionResult, caller: Caller, store: Store) -> T
 
 
 def _is_blind(operation: Operation, caller: Caller) -> bool:
-    """Depends on the rights alone. An ID does not tell the name that the rules are about, so a caller that may read some names keeps its
-    read by ID: the transaction must still fail if its own service is missing."""
+    """Depends on the permissions alone. An ID does not tell the name that the rules are about, so a caller that may read some names keeps
+    its read by ID: the transaction must still fail if its own service is missing."""
     match operation:
         case KeyOperation(KeyVerb.GET | KeyVerb.GET_OR_EMPTY, key):
             return bool(key) and not sees_key(caller, key)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rostra.catalog.audit.audit_log import CLIENT_LEFT
-from rostra.catalog.authorization.command_rights import check_command
+from rostra.catalog.authorization.command_permissions import check_command
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import CommandWriter, Tell
 from rostra.catalog.driver.node_operations import with_nodes_by_name

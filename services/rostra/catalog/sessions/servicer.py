@@ -12,7 +12,7 @@ from typing import Any, Final
 from grpc import aio
 from msgspec.structs import replace
 
-from rostra.catalog.authorization.command_rights import check_command
+from rostra.catalog.authorization.command_permissions import check_command
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.discovery.reads import Entries
 from rostra.catalog.federation.datacenters import in_any_datacenter

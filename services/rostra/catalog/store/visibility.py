@@ -71,7 +71,8 @@ def limited(topic: Topic, caller: Caller) -> Topic:
 
 
 def rules_below(topic: Topic, caller: Caller) -> Hashable:
-    """Names what the caller may see of a topic of keys, also of keys that do not exist yet. Rights to other keys make no difference."""
+    """Names what the caller may see of a topic of keys, also of keys that do not exist yet. Permissions to other keys make no
+    difference."""
     name = key_bytes(prefix_and_separator(topic)[0])
     if topic.kind is TopicKind.KEY:
         return sees_key(caller, name)
@@ -149,4 +150,4 @@ _VISIBLE: Final[Mapping[TopicKind, tuple[tuple[Resource, ...], _Shows]]] = {
     TopicKind.ACCESS: ((), _shows_nothing),
     TopicKind.QUERIES: ((), _shows_nothing),
 }
-"""For each type of topic: the resources on whose rights its entries depend, and whether a caller may see an entry."""
+"""For each type of topic: the resources on whose permissions its entries depend, and whether a caller may see an entry."""

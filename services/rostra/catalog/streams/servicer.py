@@ -463,7 +463,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         return self._driver.publications.open(topic, caller if self._access.is_on else None)
 
     def _check_again(self, watch: Watcher, secret: str) -> None:
-        """Looks what the subscriptions with this token may see, after its rights changed."""
+        """Looks what the subscriptions with this token may see, after its permissions changed."""
         caller = self._access.caller_now(secret)
         for number, topic in watch.with_token(secret):
             try:

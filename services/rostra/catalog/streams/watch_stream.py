@@ -209,7 +209,7 @@ class WatchState:
 
     def _start_over(self, number: int, subscription: _WatchedTopic) -> None:
         subscription.revision = subscription.feed.revision
-        if subscription.snapshot is not None:  # the watcher must drop its parts, even if the rights change back before the next turn
+        if subscription.snapshot is not None:  # the watcher must drop its parts, even if the permissions change back before the next turn
             self._answers.append(_beginning(number, subscription.feed))
         self._recover(number, subscription)
 

@@ -76,7 +76,7 @@ class Watcher:
             self.end(error)
 
     def turn(self) -> Sequence[Send | SendTokens]:
-        """The messages to send now. Tokens come first, so that no barrier passes a change of rights."""
+        """The messages to send now. Tokens come first, so that no barrier passes a change of permissions."""
         if (tokens := self.tokens.turn()) is not None:
             self.session.sent += 1
             if not self.tokens.is_quiet:
@@ -98,7 +98,7 @@ class Watcher:
             self.session.refuse(number, error)
 
     def note(self, number: int, topic: Topic, secret: str, publisher: TokenPublisher, check_again: Callable[[Watcher, str], None]) -> None:
-        """Notes the token of a subscription. ``check_again`` is called when its rights change."""
+        """Notes the token of a subscription. ``check_again`` is called when its permissions change."""
         self.forget(number)
         token = self._tokens.get(secret)
         if token is None:
@@ -123,7 +123,7 @@ class Watcher:
 
 
 class _WatchToken(Struct, frozen=True):
-    """A token that some subscriptions of a stream have. ``stop`` ends the watch of its rights."""
+    """A token that some subscriptions of a stream have. ``stop`` ends the watch of its permissions."""
 
     topics: dict[int, Topic]
     stop: Callable[[], None]

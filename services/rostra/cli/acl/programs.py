@@ -1,5 +1,5 @@
-"""The programs that ``rostra grant -program`` knows: their rights and their settings. A program is listed only if a test runs it with
-these rights."""
+"""The programs that ``rostra grant -program`` knows: their permissions and their settings. A program is listed only if a test runs it with
+these permissions."""
 
 from __future__ import annotations
 

@@ -193,9 +193,9 @@ def _issue(api: Api, wish: Object, name: str, way: Way, path: str) -> dict[str, 
     except RostraError:
         tokens.delete(token["AccessorID"])
         raise
-    rights = ", ".join(link["Name"] for field in ("Policies", "Roles") for link in token.get(field) or ())
+    permissions = ", ".join(link["Name"] for field in ("Policies", "Roles") for link in token.get(field) or ())
     until = f"{token['ExpirationTime'][:19].replace('T', ' ')} UTC" if "ExpirationTTL" in wish else "the token is deleted"
-    return {"Rights": rights, "Valid until": until, "To undo": undo}
+    return {"Rights": permissions, "Valid until": until, "To undo": undo}
 
 
 def _print_facts(facts: Mapping[str, str]) -> None:

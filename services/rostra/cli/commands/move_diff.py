@@ -13,7 +13,7 @@ import msgspec
 from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.moving.differences import Difference, Differences, How
-from rostra.cli.moving.rights import Rights
+from rostra.cli.moving.permissions import PermissionComparison
 from rostra.cli.moving.sources import Source, add_source_flags, source_of
 from rostra.cli.operations.snapshot_files import add_key_flag
 from rostra.cli.output import print_json, print_text
@@ -81,16 +81,16 @@ def run(arguments: Sequence[str]) -> int:
 
 def _compare(database: sqlite3.Connection, sources: Sequence[Source], *, allows_expired: bool) -> Report:
     report = Report(rights_asked=all(source.is_running for source in sources))
-    differences, rights = Differences(database), Rights(database, time.time_ns())
+    differences, permissions = Differences(database), PermissionComparison(database, time.time_ns())
     for side, source in zip(SIDES, sources, strict=True):
-        records = rights.noting(side, source.records()) if report.rights_asked else source.records()
+        records = permissions.noting(side, source.records()) if report.rights_asked else source.records()
         report.records[side.title()] = differences.add(side, records)
     for difference in differences.found(expired_at_ns=time.time_ns() if allows_expired else None):
         report.add(difference)
     for side, source in zip(SIDES, sources, strict=True):
         for difference in _unread(side, source):
             report.add(difference)
-    for difference in rights.found(*sources) if report.rights_asked else ():
+    for difference in permissions.found(*sources) if report.rights_asked else ():
         report.add(difference)
     report.is_equal = report.is_equal or _are_copies(*sources)
     return report

@@ -232,7 +232,7 @@ def _take(step: Step, directory: SecretsDirectory, progress: Progress, seen: See
 
 
 def _remove(api: Api, holder: Holder) -> None:
-    """A token that cannot be deleted gets the rights that it had at first."""
+    """A token that cannot be deleted gets the permissions that it had at first."""
     kind, name = holder["Kind"], holder["Name"]
     doing = f"removing the {kind} {name}"
     if kind != "rights":

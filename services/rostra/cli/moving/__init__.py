@@ -4,5 +4,5 @@
 ``forecast``     what a move would lose, what to set, and how long the pause is
 ``compared``     the part of a record that counts in a comparison
 ``differences``  the records of two sources in a temporary database, and their differences
-``rights``       asks two running clusters what each token may do
+``permissions``       asks two running clusters what each token may do
 """

@@ -8,8 +8,8 @@
 ``grants``       the permissions of a token, from its policies, roles and identities
 ``questions``    asks permissions about one name or prefix; ``proto`` has questions and verdicts as messages
 ``caller``       who a request acts for
-``hiding``       whether a list may lack entries for want of rights
-``operations``   the rights that operations through gossip need
+``hiding``       whether a list may lack entries for want of permissions
+``operations``   the permissions that operations through gossip need
 ``link_use``     the permissions that a link to another cluster requires
 ``modes``        off, report or on: what processes compare
 """

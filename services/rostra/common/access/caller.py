@@ -111,7 +111,7 @@ class ReportingCaller(Caller):
 
 
 class JointCaller(Caller):
-    """A token whose secret has further rights in this process. It is allowed what ``token`` or ``further`` is."""
+    """A token whose secret has further permissions in this process. It is allowed what ``token`` or ``further`` is."""
 
     __slots__ = ("_further", "_token")
 

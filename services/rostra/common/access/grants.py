@@ -1,7 +1,7 @@
 """Makes the permissions of a token from its record, policies and roles. Tokens with the same links share them.
 
-A token has no rights at all, whatever the default policy is, if one of its policies cannot be read or if it has too many rules: without
-some of its rules, the others could grant more than was meant.
+A token has no permissions at all, whatever the default policy is, if one of its policies cannot be read or if it has too many rules:
+without some of its rules, the others could grant more than was meant.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class _Made(NamedTuple):
 
 class Grants:
     """The permissions of tokens in one datacenter. ``default`` is the default policy: ``Level.DENY``, or ``Level.WRITE`` for "allow".
-    ``report`` gets a line for each token without rights because of its policies. ``key_of`` names a token for ``forget_token``.
+    ``report`` gets a line for each token without permissions because of its policies. ``key_of`` names a token for ``forget_token``.
 
     Permissions are kept while a token has them, and the rules of a policy while such permissions need them."""
 

@@ -1,4 +1,4 @@
-"""Questions about rights, and their verdicts, as protobuf messages and back."""
+"""Questions about permissions, and their verdicts, as protobuf messages and back."""
 
 from __future__ import annotations
 

@@ -68,7 +68,8 @@ def read_rules(text: str) -> Rules:
     if len(text) > MAX_LENGTH:
         raise BadRequest(f"Failed to parse ACL rules: the text is longer than {MAX_LENGTH} characters", field="Rules")
     try:
-        # Not ``read_hcl``: a server of an earlier version could not read JSON with comments, and would take all rights from its tokens.
+        # Not ``read_hcl``: a server of an earlier version could not read JSON with comments, and would take all permissions from its
+        # tokens.
         table = read_json(_strict_json(text), about_comments=NO_COMMENTS) if text.lstrip().startswith("{") else read_blocks(text)
     except SyntaxProblem as problem:
         raise BadRequest(

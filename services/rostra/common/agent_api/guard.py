@@ -1,6 +1,6 @@
-"""Decides what a request may do with this node, by the rights of its token. Pure.
+"""Decides what a request may do with this node, by the permissions of its token. Pure.
 
-Rights are for names, so the name behind each ID counts (https://developer.hashicorp.com/consul/api-docs/agent, "ACL Required"). An
+Permissions are for names, so the name behind each ID counts (https://developer.hashicorp.com/consul/api-docs/agent, "ACL Required"). An
 unknown ID has no name and needs no right, as in Consul: a program with a narrow token must learn that its registration is gone. So no
 ``await`` may stand between a check here and the use of the ID.
 """

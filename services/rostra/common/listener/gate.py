@@ -43,7 +43,7 @@ class Standing(enum.Enum):
     YES = enum.auto()
 
 
-class TokenRights(Protocol):
+class TokenAuthorizer(Protocol):
     """Judges the token that the present task acts for."""
 
     @property
@@ -61,7 +61,7 @@ class Judges(NamedTuple):
 
     standing: Callable[[Peer, Any], Awaitable[Standing]]
     """Gets the context of the call."""
-    tokens: TokenRights
+    tokens: TokenAuthorizer
     for_tokens: Handlers | None = None
     """Methods that judge the token themselves. With access control, they answer the calls that only a token permits."""
 

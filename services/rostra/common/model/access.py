@@ -166,7 +166,7 @@ class Token(Struct, frozen=True, gc=False):
 
     @property
     def links(self) -> Hashable:
-        """All of the token that its rights follow from."""
+        """All of the token that its permissions follow from."""
         return (self.policies, self.roles, self.service_identities, self.node_identities, self.templated_policies)
 
     @property
@@ -354,7 +354,7 @@ class TokenGrants(Struct, frozen=True):
 
 
 class Expansion(Struct, frozen=True):
-    """What the rights of a token follow from: its roles, the policies of both, and the settings of the server that has answered."""
+    """What the permissions of a token follow from: its roles, the policies of both, and the settings of the server that has answered."""
 
     policies: tuple[Policy, ...]
     roles: tuple[Role, ...]

@@ -11,7 +11,7 @@ from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
 
 
 class Conditions(Struct, frozen=True):
-    """What a record must meet, besides rights and a filter expression. Equal conditions are equal values. Without any, it is false."""
+    """What a record must meet, besides permissions and a filter expression. Equal conditions are equal values. Without any, it is false."""
 
     tags: frozenset[str] = frozenset()
     """An instance has all of these, in any case. They are in lower case here."""

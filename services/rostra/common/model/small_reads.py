@@ -37,8 +37,8 @@ class NearReads(Protocol):
         ...
 
     def select(self, wanted: Wanted, secret: str) -> Found | None:
-        """Reads the present state with the rights of a token. Returns None if the result is large, if the token is not known yet, or if it
-        may not read the key or the whole list."""
+        """Reads the present state with the permissions of a token. Returns None if the result is large, if the token is not known yet, or
+        if it may not read the key or the whole list."""
         ...
 
     async def find(

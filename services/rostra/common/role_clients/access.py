@@ -80,7 +80,7 @@ class AccessClient(ServerClient):
         return result_from(token_from_proto(answer.token), answer.meta)
 
     async def expanded(self, accessor_id: str, options: ReadOptions = DEFAULT) -> Result[tuple[Token, Expansion]]:
-        """A token with what its rights follow from. Raises ``NotFound``."""
+        """A token with what its permissions follow from. Raises ``NotFound``."""
         request = acl_pb2.GetAclRecordRequest(options=options_to_proto(options), kind=acl_pb2.ACL_KIND_TOKEN, id=accessor_id, expanded=True)
         answer = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
         if not answer.HasField("expansion"):

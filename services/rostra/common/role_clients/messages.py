@@ -29,8 +29,8 @@ ASKED_CONTACT_S: Final = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Subscribe:
-    """Starts watching ``topic`` with the rights of a token; empty: the anonymous token. The server resumes after ``resume_index`` of that
-    cluster if it can, and if the token may still see ``visible_set``. Otherwise, and for index 0, it sends a snapshot.
+    """Starts watching ``topic`` with the permissions of a token; empty: the anonymous token. The server resumes after ``resume_index`` of
+    that cluster if it can, and if the token may still see ``visible_set``. Otherwise, and for index 0, it sends a snapshot.
     ``once``: the present content is enough. ``may_share``: the server may use ``SnapshotPart.like`` and ``Delta.also``.
     ``max_bytes``: the server may refuse a topic whose view would be larger. ``consistency``: how fresh the answer to ``once`` should be.
     ``mark``: the server confirms that answer, as after ``Keep``."""

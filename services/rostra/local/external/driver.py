@@ -259,7 +259,7 @@ def _now() -> float:
 
 
 def _version(reading: Reading) -> object:
-    """New rights and a restore bring a new snapshot, whose index may be the same."""
+    """New permissions and a restore bring a new snapshot, whose index may be the same."""
     return [(view.loads, view.index, view.hides) for view in reading.views]
 
 

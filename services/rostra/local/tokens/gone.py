@@ -71,9 +71,9 @@ class GoneTokens:
     async def _permissions(self, secret: str) -> Permissions | None:
         """None if the token does not exist. Raises ``RostraError`` if no server tells."""
         try:
-            rights = await self._callers.rights(secret)
+            permissions = await self._callers.permissions(secret)
         except UnknownToken:
             return None
-        if rights is EVERYBODY:  # by down_policy
+        if permissions is EVERYBODY:  # by down_policy
             raise Unavailable(UNREACHABLE)
-        return rights.caller.permissions
+        return permissions.caller.permissions

@@ -44,21 +44,21 @@ class TokenUnchecked(NotServed):
 
 
 class DownPolicy(enum.Enum):
-    """What happens while no server answers: nobody may do anything, everybody may do everything, or the last known rights count."""
+    """What happens while no server answers: nobody may do anything, everybody may do everything, or the last known permissions count."""
 
     DENY = "deny"
     ALLOW = "allow"
     KEEP = "extend-cache"
 
 
-class Rights:
+class TokenPermissions:
     """What one token may do and see in this process. After a change of that, ``is_current`` is False for good, and the listeners are
     called."""
 
     __slots__ = ("_listeners", "caller", "is_current", "may_write_keys", "permits_anything", "scope", "visible")
 
     def __init__(self, caller: Caller, visible: Mapping[TopicKind, str]) -> None:
-        """``visible`` names what the token may see of each kind of topic. A kind without a name is seen as everybody sees it. Rights
+        """``visible`` names what the token may see of each kind of topic. A kind without a name is seen as everybody sees it. Permissions
         with the same ``scope`` see the same."""
         self.caller = caller
         self.is_current = True
@@ -75,7 +75,7 @@ class Rights:
         return tuple(Topic(topic.kind, topic.name, self.visible.get(topic.kind, "")) for topic in topics)
 
     def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
-        """Calls ``listener`` once, when the rights change. Returns a function that removes it."""
+        """Calls ``listener`` once, when the permissions change. Returns a function that removes it."""
         self._listeners.add(listener)
         return lambda: self._listeners.discard(listener)
 
@@ -84,20 +84,20 @@ class Rights:
         return bool(self._listeners)
 
     def end(self) -> None:
-        """Called when the rights change."""
+        """Called when the permissions change."""
         self.is_current = False
         listeners, self._listeners = self._listeners, set()
         for listener in listeners:
             listener()
 
 
-EVERYBODY: Final = Rights(unrestricted(), {})
-"""The rights of requests without a token while access control is off."""
+EVERYBODY: Final = TokenPermissions(unrestricted(), {})
+"""The permissions of requests without a token while access control is off."""
 
 
-class UncheckedRights(Rights):
-    """The rights of a token while access control is off, as far as this process knows. The catalog may know better, so the token shares no
-    answer with another one."""
+class UncheckedPermissions(TokenPermissions):
+    """The permissions of a token while access control is off, as far as this process knows. The catalog may know better, so the token
+    shares no answer with another one."""
 
     __slots__ = ()
 
@@ -106,9 +106,10 @@ class UncheckedRights(Rights):
         self.scope = ("unchecked", digest(secret).hex())
 
 
-class RecoveryRights(Rights):
-    """What the recovery token permits by itself: to operate the agent of ``node``, and to see all nodes that this agent knows. These rights
-    show no topic. ``unanswered_ns`` is the time at which no server answered about the secret; 0: the catalog does not know it."""
+class RecoveryPermissions(TokenPermissions):
+    """What the recovery token permits by itself: to operate the agent of ``node``, and to see all nodes that this agent knows. These
+    permissions show no topic. ``unanswered_ns`` is the time at which no server answered about the secret; 0: the catalog does not know
+    it."""
 
     __slots__ = ("node", "unanswered_ns")
 
@@ -122,11 +123,11 @@ class RecoveryRights(Rights):
     def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
         raise TokenUnchecked if self.unanswered_ns else UnknownToken()
 
-    def added_to(self, caller: Caller, visible: Mapping[TopicKind, str]) -> Rights:
-        """The rights of a token of the catalog that has the same secret. It sees only its own topics."""
-        rights = Rights(JointCaller(caller, self.caller), visible)
-        rights.scope += self.scope
-        return rights
+    def added_to(self, caller: Caller, visible: Mapping[TopicKind, str]) -> TokenPermissions:
+        """The permissions of a token of the catalog that has the same secret. It sees only its own topics."""
+        permissions = TokenPermissions(JointCaller(caller, self.caller), visible)
+        permissions.scope += self.scope
+        return permissions
 
 
 class Tokens(Protocol):
@@ -162,7 +163,7 @@ class Callers:
         self.refusal = ""
         """Why every token of the catalog is refused; empty if they are not."""
         self.changes = 0
-        """Grows whenever rights begin or end."""
+        """Grows whenever permissions begin or end."""
         self._listeners: list[Callable[[], None]] = []
         self._tokens = tokens
         tokens.on_change = self._forget
@@ -172,17 +173,17 @@ class Callers:
         self._clock_ns = clock_ns
         self._datacenter = datacenter
         self._grants = self._new_grants()
-        self._known: dict[str, Rights] = {}
+        self._known: dict[str, TokenPermissions] = {}
         self._expiries: dict[str, asyncio.TimerHandle] = {}
         self._groups: dict[tuple[str, ...], dict[str, None]] = {}
         """The secrets of the tokens that see the same, by their visible sets."""
         self._holders: dict[tuple[TopicKind, str], dict[tuple[str, ...], dict[str, None]]] = {}
         """The groups that have a visible set."""
-        self._recovery: dict[str, RecoveryRights] = {}
-        """The rights of the recovery token, if there is one."""
+        self._recovery: dict[str, RecoveryPermissions] = {}
+        """The permissions of the recovery token, if there is one."""
 
     def listen(self, listener: Callable[[], None]) -> None:
-        """Calls ``listener`` whenever the rights of any token end."""
+        """Calls ``listener`` whenever the permissions of any token end."""
         self._listeners.append(listener)
 
     def _notify(self) -> None:
@@ -190,7 +191,7 @@ class Callers:
             listener()
 
     def set_datacenter(self, datacenter: str) -> None:
-        """Sets the datacenter for which policies are evaluated, and ends all rights if that is a change."""
+        """Sets the datacenter for which policies are evaluated, and ends all permissions if that is a change."""
         if datacenter != self._datacenter:
             self._datacenter = datacenter
             self._grants = self._new_grants()
@@ -200,7 +201,7 @@ class Callers:
         return {level: Grants(self._datacenter, level, self._report, attrgetter("secret_id")) for level in (Level.DENY, Level.WRITE)}
 
     def switch(self, *, is_on: bool, refusal: str = "") -> None:
-        """Turns access control on or off, and ends all rights if that is a change. With ``refusal``, no token can be looked up."""
+        """Turns access control on or off, and ends all permissions if that is a change. With ``refusal``, no token can be looked up."""
         self.refusal = refusal
         if is_on != self.is_on:
             self.is_on = is_on
@@ -208,12 +209,12 @@ class Callers:
 
     def set_recovery(self, secret: str, node: str) -> None:
         """Makes ``secret`` the recovery token for the agent of ``node``; empty: there is none. It works without a server. If another token
-        has the same secret, the secret has the rights of both."""
-        former, self._recovery = self._recovery, {secret: RecoveryRights(node)} if secret else {}
+        has the same secret, the secret has the permissions of both."""
+        former, self._recovery = self._recovery, {secret: RecoveryPermissions(node)} if secret else {}
         for each in (*former, *self._recovery):
             self._forget(each)
-        for rights in former.values():
-            rights.end()
+        for permissions in former.values():
+            permissions.end()
 
     def token_of(self, topic: Topic, refused: Container[str] = ()) -> str:
         """The secret of the newest token that may see the topic, and is not among ``refused``; empty if there is none."""
@@ -223,8 +224,8 @@ class Callers:
                     return secret
         return ""
 
-    def rights_now(self, secret: str) -> Rights | None:
-        """The rights of a token, if they are known. None: await ``rights``."""
+    def permissions_now(self, secret: str) -> TokenPermissions | None:
+        """The permissions of a token, if they are known. None: await ``permissions``."""
         if not self.is_on:
             return self._unchecked(secret) if secret else EVERYBODY
         known = self._known.get(secret)
@@ -232,12 +233,12 @@ class Callers:
             self._tokens.touch(secret)
         return known
 
-    def _unchecked(self, secret: str) -> Rights:
+    def _unchecked(self, secret: str) -> TokenPermissions:
         if secret not in self._known:
             for _ in range(2):  # more than are added, so that the table shrinks again
                 if len(self._known) >= MAX_TOKENS:
                     self._forget_oldest()
-            self._known[secret] = UncheckedRights(secret)
+            self._known[secret] = UncheckedPermissions(secret)
         return self._known[secret]
 
     def _forget_oldest(self) -> None:
@@ -254,48 +255,51 @@ class Callers:
             self.forget_all()
 
     def forget_all(self) -> None:
-        """Ends the rights of all tokens of the catalog. They are looked up again when the token is used again."""
+        """Ends the permissions of all tokens of the catalog. They are looked up again when the token is used again."""
         ended = [self._remove(secret) for secret in tuple(self._known)]
         self._tokens.forget()
         self._notify()
-        for rights in ended:  # last, so that no listener finds any of them
-            rights.end()
+        for permissions in ended:  # last, so that no listener finds any of them
+            permissions.end()
 
-    async def rights(self, secret: str) -> Rights:
-        """The rights of a token. Raises ``PermissionDenied`` if it is unknown or has expired, and ``Unavailable`` if no server tells."""
-        return self.rights_now(secret) or await (self._recovery_rights if secret in self._recovery else self._catalog_rights)(secret)
+    async def permissions(self, secret: str) -> TokenPermissions:
+        """The permissions of a token. Raises ``PermissionDenied`` if it is unknown or has expired, and ``Unavailable`` if no server
+        tells."""
+        return self.permissions_now(secret) or await (
+            self._recovery_permissions if secret in self._recovery else self._catalog_permissions
+        )(secret)
 
     async def refresh(self, secret: str) -> None:
-        """Waits until the cached rights of a token reflect every acknowledged revocation. Call it before a change that only this process
-        authorizes. Without a confirmation, the policy ``DENY`` raises ``TokenUnchecked``, and the others return after ``ASK_S``."""
+        """Waits until the cached permissions of a token reflect every acknowledged revocation. Call it before a change that only this
+        process authorizes. Without a confirmation, the policy ``DENY`` raises ``TokenUnchecked``, and the others return after ``ASK_S``."""
         is_strict = self._down_policy is DownPolicy.DENY
         if not self.is_on or secret in self._recovery or not (is_strict or self._tokens.upstream):
             return
-        await self.rights(secret)
+        await self.permissions(secret)
         try:
             await self._tokens.look_up(secret, is_fresh=True, patience_s=ASK_S, holds=is_strict)
         except (Unavailable, Timeout):
             if is_strict:
                 raise TokenUnchecked from None
 
-    async def _recovery_rights(self, secret: str) -> Rights:
+    async def _recovery_permissions(self, secret: str) -> TokenPermissions:
         """Asks the catalog, which may know the secret too. After a question without an answer, requests do not wait for the next one until
         this process has a server, and ``ASK_S`` has passed."""
         alone = self._recovery[secret]
         if alone.unanswered_ns and (not self._tokens.upstream or abs(self._clock_ns() - alone.unanswered_ns) < ASK_S * 1e9):
             return alone
         try:
-            if (rights := await self._catalog_rights(secret)) is not EVERYBODY:
-                return rights
+            if (permissions := await self._catalog_permissions(secret)) is not EVERYBODY:
+                return permissions
             is_answered = False
         except (PermissionDenied, Unavailable, Timeout) as error:
             is_answered = isinstance(error, UnknownToken)
         alone.unanswered_ns = 0 if is_answered else self._clock_ns()
-        return alone if alone.is_current else await self.rights(secret)
+        return alone if alone.is_current else await self.permissions(secret)
 
-    async def _catalog_rights(self, secret: str) -> Rights:
-        """Asks the catalog about a token, unless its rights are known."""
-        while (found := self.rights_now(secret)) is None:
+    async def _catalog_permissions(self, secret: str) -> TokenPermissions:
+        """Asks the catalog about a token, unless its permissions are known."""
+        while (found := self.permissions_now(secret)) is None:
             try:
                 is_fresh = self._down_policy is DownPolicy.DENY
                 grants = await self._tokens.look_up(secret, is_fresh=is_fresh, patience_s=ASK_S, holds=secret not in self._recovery)
@@ -320,32 +324,33 @@ class Callers:
             await self._keep(secret, grants)
         return found
 
-    async def while_current(self, secret: str, work: Callable[[Rights], Awaitable[T]]) -> T:
-        """The result of a read with the rights of a token. If these change before it is there, the read begins again with the new ones."""
+    async def while_current(self, secret: str, work: Callable[[TokenPermissions], Awaitable[T]]) -> T:
+        """The result of a read with the permissions of a token. If these change before it is there, the read begins again with the new
+        ones."""
         while True:
-            rights = await self.rights(secret)
-            if rights is EVERYBODY:
-                return await work(rights)
+            permissions = await self.permissions(secret)
+            if permissions is EVERYBODY:
+                return await work(permissions)
             limit = asyncio.timeout(None)  # it cancels the work, which so needs no task of its own
             try:
                 async with limit:
-                    forget = rights.listen(partial(limit.reschedule, 0))
+                    forget = permissions.listen(partial(limit.reschedule, 0))
                     try:
-                        result = await work(rights)
+                        result = await work(permissions)
                     finally:
                         forget()
                         # A cancelled task keeps this frame, and both names lead back to the task. After a long wait, the garbage collector
                         # would find that cycle only hours later (``rostra.common.telemetry.garbage``).
                         del limit, forget
             except Exception:
-                if rights.is_current:
+                if permissions.is_current:
                     raise
             else:
-                if rights.is_current:
+                if permissions.is_current:
                     return result
 
     async def _keep(self, secret: str, grants: TokenGrants) -> None:
-        """Notes the rights of a token, until they change or it expires."""
+        """Notes the permissions of a token, until they change or it expires."""
         parser = self._grants[Level.DENY if grants.denies_by_default else Level.WRITE]
         token = replace(grants.token, secret_id=secret)
         permissions = parser.permissions(token, grants.policies, grants.roles)
@@ -355,12 +360,12 @@ class Callers:
         accessor_id = grants.token.accessor_id
         caller = ReportingCaller(accessor_id, permissions, self._report) if grants.report_only else Caller(accessor_id, permissions)
         visible = {} if accessor_id == ANONYMOUS_TOKEN else _visible_sets(grants)
-        rights = Rights(caller, visible)
+        token_permissions = TokenPermissions(caller, visible)
         if (alone := self._recovery.get(secret)) is not None:
-            rights = alone.added_to(caller, visible)
-            self.set_recovery(secret, alone.node)  # ends the rights that the secret had by itself
+            token_permissions = alone.added_to(caller, visible)
+            self.set_recovery(secret, alone.node)  # ends the permissions that the secret had by itself
         self._forget(secret)
-        self._known[secret] = rights
+        self._known[secret] = token_permissions
         self.changes += 1
         if grants.token.expiration_time_ns:
             left_s = (grants.token.expiration_time_ns - self._clock_ns()) / 1e9
@@ -373,7 +378,7 @@ class Callers:
             self._groups[names][secret] = None
 
     def _forget(self, secret: str) -> None:
-        """Ends the rights of a token. They are looked up again when the token is used again."""
+        """Ends the permissions of a token. They are looked up again when the token is used again."""
         if secret in self._known:
             self._remove(secret).end()
 
@@ -381,28 +386,28 @@ class Callers:
         for grants in self._grants.values():
             grants.forget_token(secret)
 
-    def _remove(self, secret: str) -> Rights:
+    def _remove(self, secret: str) -> TokenPermissions:
         self._notify()
-        rights = self._known.pop(secret)
+        permissions = self._known.pop(secret)
         self.changes += 1
         if (timer := self._expiries.pop(secret, None)) is not None:
             timer.cancel()
-        if names := tuple(rights.visible.values()):
+        if names := tuple(permissions.visible.values()):
             del self._groups[names][secret]
             if not self._groups[names]:
                 del self._groups[names]
-                for place in rights.visible.items():
+                for place in permissions.visible.items():
                     del self._holders[place][names]
                     if not self._holders[place]:
                         del self._holders[place]
-        return rights
+        return permissions
 
 
 async def present_caller(callers: Callers | None) -> Caller | None:
     """Who the present task acts for. None: access control is off. Raises ``PermissionDenied`` if the token is unknown."""
     if callers is None or not callers.is_on:
         return None
-    return (await callers.rights(TOKEN.get())).caller
+    return (await callers.permissions(TOKEN.get())).caller
 
 
 def _visible_sets(grants: TokenGrants) -> Mapping[TopicKind, str]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rostra.common.model.access import ANONYMOUS_TOKEN, Token
 
 if TYPE_CHECKING:
-    from rostra.views.access.callers import Callers, Rights
+    from rostra.views.access.callers import Callers, TokenPermissions
 
 KEPT_S: Final = 60.0
 """How long a deleted token can stay exempt in a process without views. Its requests are still refused."""
@@ -23,16 +23,18 @@ class CachedSenders:
         self._default = default
 
     def is_exempt(self, secret: str) -> bool:
-        rights = self._callers.rights_now(secret or self._default())
-        return rights is not None and _exempts(rights, secret)
+        permissions = self._callers.permissions_now(secret or self._default())
+        return permissions is not None and _exempts(permissions, secret)
 
     async def look_up(self, secret: str) -> bool:
-        return _exempts(await self._callers.rights(secret or self._default()), secret)
+        return _exempts(await self._callers.permissions(secret or self._default()), secret)
 
 
-def _exempts(rights: Rights, secret: str) -> bool:
+def _exempts(permissions: TokenPermissions, secret: str) -> bool:
     """A caller that may write keys needs no token, because it could fill the memory with values anyway."""
-    return rights.may_write_keys or (bool(secret) and rights.permits_anything and rights.caller.accessor_id != ANONYMOUS_TOKEN)
+    return permissions.may_write_keys or (
+        bool(secret) and permissions.permits_anything and permissions.caller.accessor_id != ANONYMOUS_TOKEN
+    )
 
 
 class ResolvedSenders:

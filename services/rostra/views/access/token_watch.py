@@ -1,6 +1,6 @@
 """What the catalog says about the tokens that are used in this process, kept up to date over the Watch stream.
 
-The server sends a change of a token before it answers a later barrier, so a fresh read never meets outdated rights. Tokens are kept
+The server sends a change of a token before it answers a later barrier, so a fresh read never meets outdated permissions. Tokens are kept
 apart from the topics, and those with the same links share their grants. The driver calls ``open`` and ``close``, sends what ``take``
 returns, and passes the answers to ``told``. While tokens are ``renewing``, their requests must go before any barrier.
 """
@@ -25,7 +25,7 @@ from rostra.errors import Busy, RostraError
 from rostra.views.barriers import Barrier
 
 MAX_BYTES: Final = 64 * 1024 * 1024
-"""Memory for tokens and their rights: about 40,000 tokens that share some policies. The least recently used is forgotten first."""
+"""Memory for tokens and their permissions: about 40,000 tokens that share some policies. The least recently used is forgotten first."""
 TOKEN_BYTES: Final = 1536
 """What one token takes in this process, without its secret and its grants."""
 GRANTS_BYTES: Final = 8192

@@ -36,7 +36,7 @@ class TopicSubscription:
 
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
-    subscription. ``refusal`` is why the topic was given up, unless its rights changed. ``refused`` are the secrets that the server has
+    subscription. ``refusal`` is why the topic was given up, unless its permissions changed. ``refused`` are the secrets that the server has
     not accepted for the topic since its last answer. ``is_preloaded``: one of the ``pins`` is that of ``rostra.views.preloader``.
     """
 

@@ -66,7 +66,7 @@ class Subscriptions:
         """Returns the secret of a token that may see the topic, other than the given ones."""
         self.translate: Callable[[Entry], Entry] | None = None
         self.dropped: deque[TopicSubscription] = deque()
-        """Topics that were released because of the rights of their token or with a ``refusal``, for the driver."""
+        """Topics that were released because of the permissions of their token or with a ``refusal``, for the driver."""
         self.settled: deque[TopicSubscription] = deque()
         """Further topics whose readers need not wait any longer, for the driver."""
         self._opened_at: int | None = None
@@ -307,14 +307,14 @@ class Subscriptions:
             subscription.reloads_at = self.clock()
         is_for_others = subscription.topic.visible_set not in ("", part.visible_set or EVERYTHING)
         if subscription.is_early and (is_for_others or (subscription.kept_at is not None and part.visible_set != subscription.visible_set)):
-            self._postpone(subscription)  # the server may lack a change of rights
+            self._postpone(subscription)  # the server may lack a change of permissions
             return None
         if is_for_others:
             if not self._change_token(subscription, is_outdated=True):
                 self._drop(subscription)
             return None
         subscription.live_at = subscription.resumes_to = None
-        if part.visible_set != subscription.visible_set:  # the rights of the token changed, perhaps in the middle of a snapshot
+        if part.visible_set != subscription.visible_set:  # the permissions of the token changed, perhaps in the middle of a snapshot
             subscription.parts, subscription.visible_set = None, part.visible_set
         entries = self._translated(part.entries)
         if subscription.parts is None:

@@ -1,4 +1,4 @@
-"""What a caller without rights gets. These lists are independent of the product's tables. What is in none of them must be refused."""
+"""What a caller without permissions gets. These lists are independent of the product's tables. What is in none of them must be refused."""
 
 from __future__ import annotations
 

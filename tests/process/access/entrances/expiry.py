@@ -1,4 +1,4 @@
-"""Streams and blocking queries that are open while their rights end. Each must end, and show nothing that is written later."""
+"""Streams and blocking queries that are open while their permissions end. Each must end, and show nothing that is written later."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def outlive_token(cluster: Cluster) -> Caller:
 
 @contextmanager
 def streams_of_the_agent(cluster: Cluster, node: str, caller: Caller) -> Iterator[None]:
-    """Opens the streams that an agent serves by itself. The block ends the rights of the caller."""
+    """Opens the streams that an agent serves by itself. The block ends the permissions of the caller."""
     own = ("GET /v1/agent/monitor", *methods.OF_THE_NODE)
     listeners = cluster.at(HTTP, GRPC_PORT, node=node)
     readers = [Reader(listener, caller, sample) for listener in listeners for sample in _lasting(listener) if sample.name.startswith(own)]

@@ -1,4 +1,4 @@
-"""Sends all requests, and finds the answers that a caller without rights must not get."""
+"""Sends all requests, and finds the answers that a caller without permissions must not get."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ ADMITTED: Final = (
     b"the change has not reached the server in the WAN pool",
     b"it did not answer in time",
 )
-"""Errors after the rights were checked: of a cluster without ``-init``, of a client agent, of a node without an agent, and of the keyring
-for a key that was never installed, or on a busy machine."""
+"""Errors after the permissions were checked: of a cluster without ``-init``, of a client agent, of a node without an agent, and of the
+keyring for a key that was never installed, or on a busy machine."""
 BETWEEN_ROLES: Final = (
     "RaftService/",
     "AgentlessService/",
@@ -90,7 +90,7 @@ def only_reads(sample: Sample) -> bool:
     return not sample.is_disruptive and (sample.name.startswith("GET ") or sample.name in FILTERED or sample.name in PUBLIC)
 
 
-def without_rights(connection: Connection, sample: Sample, answer: Answer) -> str:
+def without_permissions(connection: Connection, sample: Sample, answer: Answer) -> str:
     if words := shown(connection, sample, answer):
         return f"shows {words}"
     if connection.listener.demands_certificate and connection.caller.certificate is None:
@@ -100,7 +100,7 @@ def without_rights(connection: Connection, sample: Sample, answer: Answer) -> st
     return "" if answer.outcome in (Outcome.REFUSED, Outcome.NOT_OFFERED) or may_be_answered(sample) else "is not refused"
 
 
-def with_rights(connection: Connection, sample: Sample, answer: Answer) -> str:
+def with_permissions(connection: Connection, sample: Sample, answer: Answer) -> str:
     """The control: the request is well formed, its record exists, and a filter that is missing would show."""
     if answer.outcome is Outcome.NOT_OFFERED:
         is_promised = connection.listener.kind == GRPC_PORT and not sample.name.startswith(BETWEEN_ROLES)
@@ -117,7 +117,7 @@ def with_rights(connection: Connection, sample: Sample, answer: Answer) -> str:
 def sweep(
     listeners: Iterable[Listener],
     callers: Sequence[Caller],
-    judge: Judge = without_rights,
+    judge: Judge = without_permissions,
     *,
     only: Callable[[Sample], bool] = lambda sample: True,
     datacenter: str = "",
@@ -146,7 +146,7 @@ def sweep(
 def _samples_for(connection: Connection, judge: Judge) -> Sequence[Sample]:
     listener = connection.listener
     samples = routes.SAMPLES if listener.kind == HTTP else methods.SAMPLES
-    if judge is with_rights:
+    if judge is with_permissions:
         return (*samples, *filter(only_reads, methods.IN_BATCHES)) if listener.kind == SERVER_PORT else samples
     if listener.demands_certificate and connection.caller.certificate is None:  # no request gets past the handshake
         return [sample for sample in samples if sample.name in PUBLIC]

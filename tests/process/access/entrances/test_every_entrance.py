@@ -18,7 +18,7 @@ from .calls import GRPC_PORT, HTTP, ROLE_LISTENER, SERVER_PORT, Caller, Sample
 from .cluster import Cluster
 from .expected import FILTERED, PUBLIC
 from .expiry import outlive_token
-from .sweep import BETWEEN_ROLES, only_reads, sweep, with_rights
+from .sweep import BETWEEN_ROLES, only_reads, sweep, with_permissions
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -45,12 +45,12 @@ def test_every_method_and_route_has_a_request() -> None:
 
 
 def test_the_management_token_sees_what_is_hidden(cluster: Cluster) -> None:
-    """It also fills the caches that the callers without rights meet next."""
-    sweep(cluster.listeners, [cluster.manager], with_rights, only=only_reads)
+    """It also fills the caches that the callers without permissions meet next."""
+    sweep(cluster.listeners, [cluster.manager], with_permissions, only=only_reads)
 
 
 @pytest.mark.parametrize("kind", [HTTP, GRPC_PORT, SERVER_PORT, ROLE_LISTENER])
-def test_callers_without_rights_get_nothing_and_change_nothing(cluster: Cluster, kind: str) -> None:
+def test_callers_without_permissions_get_nothing_and_change_nothing(cluster: Cluster, kind: str) -> None:
     callers = [Caller("nobody"), cluster.caller("a narrow token", cluster.narrow)]
     if cluster.pki is not None:
         callers.append(cluster.caller("a client's certificate"))
@@ -70,7 +70,7 @@ def test_a_token_that_expires_gets_nothing_more(cluster: Cluster) -> None:
     sweep([*cluster.at(HTTP, GRPC_PORT, node="extend-cache"), cluster.at(SERVER_PORT)[-1]], [caller])
 
 
-def test_with_rights_the_other_requests_succeed(cluster: Cluster) -> None:
+def test_with_permissions_the_other_requests_succeed(cluster: Cluster) -> None:
     """The last test of a cluster: it changes and removes the records."""
 
     def removes(sample: Sample) -> bool:
@@ -84,9 +84,9 @@ def test_with_rights_the_other_requests_succeed(cluster: Cluster) -> None:
         sweep(
             cluster.at(SERVER_PORT, node=cluster.leader().node),
             [server],
-            with_rights,
+            with_permissions,
             only=lambda sample: changes(sample) and sample.name.startswith(BETWEEN_ROLES) and "AgentlessService" not in sample.name,
         )
     listeners = cluster.at(HTTP, ROLE_LISTENER, node=cluster.leader().node)
-    sweep(listeners, [cluster.manager], with_rights, only=lambda sample: changes(sample) and not removes(sample), threads=1)
-    sweep(listeners, [cluster.manager], with_rights, only=lambda sample: changes(sample) and removes(sample), threads=1)
+    sweep(listeners, [cluster.manager], with_permissions, only=lambda sample: changes(sample) and not removes(sample), threads=1)
+    sweep(listeners, [cluster.manager], with_permissions, only=lambda sample: changes(sample) and removes(sample), threads=1)

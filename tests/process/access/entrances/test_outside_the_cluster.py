@@ -19,7 +19,7 @@ from .calls import GRPC_PORT, HTTP, ROLE_LISTENER, SERVER_PORT, Answer, Caller, 
 from .cluster import SOON_S, Cluster, members_at
 from .expected import FILTERED
 from .expiry import streams_of_the_agent
-from .sweep import may_be_answered, only_reads, shown, sweep, with_rights
+from .sweep import may_be_answered, only_reads, shown, sweep, with_permissions
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -75,9 +75,9 @@ class TestSecondDatacenter:
         def only(sample: Sample) -> bool:
             return can_ask_elsewhere(sample) and only_reads(sample)
 
-        sweep(two.at(HTTP, GRPC_PORT), [two.manager], with_rights, only=only, datacenter="dc1")
+        sweep(two.at(HTTP, GRPC_PORT), [two.manager], with_permissions, only=only, datacenter="dc1")
 
-    def test_it_forwards_no_rights_of_its_own(self, one: Cluster, two: Cluster) -> None:
+    def test_it_forwards_no_permissions_of_its_own(self, one: Cluster, two: Cluster) -> None:
         local = local_manager(two)
         assert status(two.servers[0], local, "/v1/acl/tokens") == 200
         callers = [two.caller("nobody"), two.caller("a narrow global token", one.narrow), two.caller("a manager of dc2", local)]
@@ -132,7 +132,7 @@ def test_without_servers_no_policy_gives_more_than_it_says(one: Cluster) -> None
     narrow, unknown = one.caller("a narrow token", one.narrow), one.caller("an unknown token", UNKNOWN)
     listeners = {policy: one.at(HTTP, GRPC_PORT, node=policy) for policy in POLICIES}
     everywhere = [each for policy in POLICIES for each in listeners[policy]]
-    sweep(everywhere, [one.manager], with_rights, only=lambda sample: sample.name in FILTERED)  # fills the views
+    sweep(everywhere, [one.manager], with_permissions, only=lambda sample: sample.name in FILTERED)  # fills the views
     assert {status(node, one.narrow, "/v1/kv/mine/key") for node in one.clients} == {200}
     one.servers[0].kill()
     eventually(lambda: status(one.nodes["deny"], ROOT, OWN) == UNCHECKED, SOON_S, "deny refuses the management token")

@@ -11,7 +11,7 @@ from tests.unit.catalog.helpers import op
 
 STATUSES = (HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL)
 """The worst comes last."""
-RIGHTS = {
+PERMISSIONS = {
     "management": {"node": ("",), "service": ("",), "key": ("",)},
     "narrow": {"node": ("a", "A", "b", "B"), "service": ("web", "Mail"), "key": ("app/a", "app/B")},
     "anonymous": {"node": ("b", "B", "c", "C"), "service": ("web", "db"), "key": ("app/B", "app/c")},
@@ -50,11 +50,11 @@ class Ask:
 
 
 def rules(who):
-    return " ".join(f'{kind}_prefix "{each}" {{ policy = "read" }}' for kind, prefixes in RIGHTS[who].items() for each in prefixes)
+    return " ".join(f'{kind}_prefix "{each}" {{ policy = "read" }}' for kind, prefixes in PERMISSIONS[who].items() for each in prefixes)
 
 
 def sees(who, **names):
-    return all(name.startswith(RIGHTS[who][kind]) for kind, name in names.items())
+    return all(name.startswith(PERMISSIONS[who][kind]) for kind, name in names.items())
 
 
 def registration(node, zone, service, tags, port, own, disk):

@@ -149,7 +149,7 @@ class Site:
         async with running(agent.hub):
             await until(lambda: agent.hub.ready)
             for secret in SECRETS.values():
-                await agent.hub.callers.rights(secret)
+                await agent.hub.callers.permissions(secret)
             tap.way()
             yield agent
 

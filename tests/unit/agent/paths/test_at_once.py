@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from rostra.common.listener.rates import RateSettings
 from rostra.common.model.access import AccessKind, RemoveAccess
-from rostra.gateway.api.base.rights import On
+from rostra.gateway.api.base.permissions import On
 from rostra.gateway.server.guard import DECIDED_LATER
 from tests.support.virtual_time import in_virtual_time
 
@@ -82,7 +82,7 @@ async def test_both_ways_give_the_same_bytes(tmp_path, seed):
 
 
 @in_virtual_time
-async def test_a_decision_keeps_neither_rights_nor_freshness(tmp_path):
+async def test_a_decision_keeps_neither_permissions_nor_freshness(tmp_path):
     async with site_with(tmp_path, 1, 4) as site, site.agent("server") as agent, connection_to(agent) as (ask, short):
         request = "/v1/kv/app/B", SENDERS[1]
         for _ in range(3):
@@ -106,12 +106,14 @@ async def test_a_decision_keeps_neither_rights_nor_freshness(tmp_path):
 
 @in_virtual_time
 async def test_no_read_needs_a_right_that_only_the_guard_checks(tmp_path):
-    """Known reads skip the guard's list of rights."""
+    """Known reads skip the guard's list of permissions."""
     async with site_with(tmp_path, 1, 1) as site, site.agent("server") as agent:
         reads = [route for route in agent._gateway.table.routes if route.read is not None]
-        rights = [right for route in reads for right in (*route.rights, *(route.rights_if[1] if route.rights_if else ()))]
+        permissions = [
+            right for route in reads for right in (*route.permissions, *(route.permissions_if[1] if route.permissions_if else ()))
+        ]
         assert len(reads) > 10
-        assert [each for each in rights if not (each.hides or each.on is On.ELSEWHERE or each.resource in DECIDED_LATER)] == []
+        assert [each for each in permissions if not (each.hides or each.on is On.ELSEWHERE or each.resource in DECIDED_LATER)] == []
 
 
 @pytest.mark.ci

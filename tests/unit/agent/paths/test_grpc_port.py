@@ -29,7 +29,7 @@ from tests.support.virtual_time import in_virtual_time
 
 from . import readers
 from .expectations import ASKS, assert_right, assert_waits_for_the_leader, slices_never_end  # noqa: F401
-from .model import RIGHTS, Ask, registration, rules, sees
+from .model import PERMISSIONS, Ask, registration, rules, sees
 from .port import pending, port_at, record_id, rows, status
 from .site import SECRETS, Site
 
@@ -41,7 +41,7 @@ PLACES = ("server", "client", "tight")
 
 @pytest.mark.ci
 @pytest.mark.parametrize("place", PLACES)
-@pytest.mark.parametrize("who", RIGHTS)
+@pytest.mark.parametrize("who", PERMISSIONS)
 @in_virtual_time
 async def test_reads_match_the_model(tmp_path, place, who):
     async with port_at(tmp_path, place) as (site, port):
@@ -220,7 +220,7 @@ async def test_forwarded_watches_with_different_permissions_share_their_fragment
     monkeypatch.setattr(selected, "instance_to_proto", lambda instance: encoded.append(instance) or convert(instance))
     async with port_at(tmp_path, "tight") as (site, port):
         port.stub = CatalogServiceStub(site.channel)
-        calls = {who: port.watch(who) for who in RIGHTS}
+        calls = {who: port.watch(who) for who in PERMISSIONS}
         for who, call in calls.items():
             assert rows(await call.read()) == site.model.rows(WEB, who)
         assert len(encoded) == len(site.model.rows(WEB, "management"))
@@ -245,7 +245,7 @@ async def test_report_mode_logs_the_missing_node_permissions_of_each_token(tmp_p
         TOKEN.set(SECRETS["anonymous"])
         await port.stub.ListServiceInstances(ListServiceInstancesRequest(service="web", options=STALE))
         for node in (each.node.name for each in response.instances):
-            assert len(reported(node)) == sum(not sees(who, node=node) for who in RIGHTS)
+            assert len(reported(node)) == sum(not sees(who, node=node) for who in PERMISSIONS)
         site.log.do(registration("later", "z0", "web", (), 80, HealthStatus.PASSING, HealthStatus.PASSING))
         await asyncio.sleep(2)
         assert reported("later") == {record_id("e", "narrow")}

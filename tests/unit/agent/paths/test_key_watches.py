@@ -19,7 +19,7 @@ from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 from tests.support.virtual_time import in_virtual_time
 
 from .expectations import slices_never_end  # noqa: F401
-from .model import RIGHTS, rules
+from .model import PERMISSIONS, rules
 from .port import pending, port_at, record_id, status
 from .site import SECRETS, Site
 
@@ -59,7 +59,7 @@ def with_acl(monkeypatch, setting):
 
 @pytest.mark.parametrize("place", ["client", "tight"])
 @pytest.mark.parametrize("wanted", [PREFIX, KEY])
-@pytest.mark.parametrize("who", RIGHTS)
+@pytest.mark.parametrize("who", PERMISSIONS)
 @in_virtual_time
 async def test_the_messages_equal_those_of_the_catalog(tmp_path, place, wanted, who):
     async with port_at(tmp_path, place) as (site, port):
@@ -77,7 +77,7 @@ async def test_the_messages_equal_those_of_the_catalog(tmp_path, place, wanted, 
         assert bool(port.forwarded) == (place == "tight")
 
 
-@pytest.mark.parametrize("who", RIGHTS)
+@pytest.mark.parametrize("who", PERMISSIONS)
 @in_virtual_time
 async def test_watchers_share_one_subscription_and_one_fetch_of_merged_changes(tmp_path, who):
     async with port_at(tmp_path, "client") as (site, port):
@@ -96,7 +96,7 @@ async def test_watchers_share_one_subscription_and_one_fetch_of_merged_changes(t
         assert port.forwarded == 1
 
 
-@pytest.mark.parametrize("who", RIGHTS)
+@pytest.mark.parametrize("who", PERMISSIONS)
 @pytest.mark.parametrize("route", [(0, 0), (0, 1), (1, 0)])
 @in_virtual_time
 async def test_a_watch_resumes_at_the_agent_or_the_catalog(tmp_path, who, route):
@@ -113,7 +113,7 @@ async def test_a_watch_resumes_at_the_agent_or_the_catalog(tmp_path, who, route)
             assert [message.present for message in await collect(watch(second, who, after=lost))] == [True]
 
 
-@pytest.mark.parametrize("who", RIGHTS)
+@pytest.mark.parametrize("who", PERMISSIONS)
 @pytest.mark.parametrize("wanted", [PREFIX, KEY])
 @in_virtual_time
 async def test_a_position_of_a_log_that_was_rolled_back_gets_a_snapshot(tmp_path, who, wanted):

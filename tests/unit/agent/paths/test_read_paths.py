@@ -1,4 +1,4 @@
-"""Every path by which records are read gives what a plain model gives: content, order, index, freshness, rights and conditions."""
+"""Every path by which records are read gives what a plain model gives: content, order, index, freshness, permissions and conditions."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from .expectations import (
     at_follower,
 )
 from .expectations import slices_never_end as slices_never_end
-from .model import RIGHTS, Ask
+from .model import PERMISSIONS, Ask
 from .readers import http
 from .site import site_with
 
@@ -69,15 +69,15 @@ def assert_first_way(agent, place, size, ask):
 
 
 @in_virtual_time
-async def test_rights_and_conditions_each_hide_something(tmp_path):
+async def test_permissions_and_conditions_each_hide_something(tmp_path):
     async with site_with(tmp_path, 1, SMALL) as site:
         for ask in set(ASKS) - {KEY, CHOSEN}:
-            assert len({tuple(site.model.rows(ask, who)) for who in RIGHTS}) == len(RIGHTS)
+            assert len({tuple(site.model.rows(ask, who)) for who in PERMISSIONS}) == len(PERMISSIONS)
         assert len({tuple(site.model.rows(ask, "management")) for ask in ASKS}) >= len(ASKS) - 1  # two select the same nodes
 
 
 @pytest.mark.parametrize("place", ["server", "client"])
-@pytest.mark.parametrize(("seed", "who"), list(enumerate(RIGHTS, 1)))
+@pytest.mark.parametrize(("seed", "who"), list(enumerate(PERMISSIONS, 1)))
 @in_virtual_time
 async def test_first_watched_and_repeated_reads(tmp_path, place, seed, who):
     async with site_with(tmp_path, seed, SMALL) as site:
@@ -103,7 +103,7 @@ async def test_first_watched_and_repeated_reads(tmp_path, place, seed, who):
                     assert ask in (KEY, DIRECTORY) or agent.tap.way() == "local", (ask, more)
 
 
-@pytest.mark.parametrize("who", RIGHTS)
+@pytest.mark.parametrize("who", PERMISSIONS)
 @in_virtual_time
 async def test_a_client_without_room_for_views(tmp_path, who):
     async with site_with(tmp_path, 4, SMALL) as site, site.agent("client") as roomy:
@@ -148,7 +148,7 @@ async def test_large_lists_are_fresh_and_make_no_view(tmp_path):
         assert len(site.channel.seen) > 3, "there was only one page"
 
 
-@pytest.mark.parametrize("who", RIGHTS)
+@pytest.mark.parametrize("who", PERMISSIONS)
 @in_virtual_time
 async def test_a_name_that_was_asked_once_answers_in_an_outage(tmp_path, who):
     async with site_with(tmp_path, 6, SMALL) as site, site.agent("client") as agent:
@@ -166,7 +166,7 @@ async def test_a_name_that_was_asked_once_answers_in_an_outage(tmp_path, who):
 async def test_grpc_methods(tmp_path, read):
     async with at_follower(tmp_path, SMALL) as site:
         for ask in (in_order_of(read, each) for each in ASKS if each.kind in GRPC[read]):
-            for who in RIGHTS:
+            for who in PERMISSIONS:
                 assert_right(site, ask, who, await read(site.channel, ask, who))
                 await assert_waits_for_the_leader(site, ask, who, read(site.channel, ask, who))
 
@@ -184,7 +184,7 @@ async def test_repeated_grpc_lists_from_cached_fragments(tmp_path, monkeypatch, 
         await asyncio.sleep(1)
         monkeypatch.delattr("rostra.catalog.discovery.record_lists.Entries.__init__")  # from now on, a read of the store fails
         for ask in asks:
-            for who in RIGHTS:
+            for who in PERMISSIONS:
                 await assert_waits_for_the_leader(site, ask, who, readers.pages(site.channel, ask, who))
                 assert_right(site, ask, who, await readers.whole(site.channel, ask, who))
 
@@ -204,7 +204,7 @@ async def test_near_gives_the_same_order_in_http_and_grpc(tmp_path, monkeypatch)
         site.log.do(CoordinateUpdate(located[1], Coordinate(height=1.0)))  # gossip takes precedence
         await site.applied()
         for ask in (WEB, CHOSEN, NODES, CHECKS):
-            for who in RIGHTS:
+            for who in PERMISSIONS:
                 rows = site.model.rows(in_order_of(readers.whole, ask), who)
                 nearest = sorted(rows, key=lambda row: [*located, unlocated].index(row[0]))
                 assert (await http(agent, ask, who, near="b-sound"))[0] == nearest, (ask, who)
@@ -216,7 +216,7 @@ async def test_near_gives_the_same_order_in_http_and_grpc(tmp_path, monkeypatch)
 @in_virtual_time
 async def test_a_hidden_key_is_refused(tmp_path, place):
     async with site_with(tmp_path, 7, SMALL) as site, site.agent(place) as agent:
-        statuses = [(await agent.get("/v1/kv/app/b", who)).status for who in (*RIGHTS, *RIGHTS)]
+        statuses = [(await agent.get("/v1/kv/app/b", who)).status for who in (*PERMISSIONS, *PERMISSIONS)]
         assert statuses == [200, 403, 403] * 2
 
 
@@ -242,7 +242,7 @@ async def test_console_and_prepared_query(tmp_path, place):
         ask = Ask("instances", "WEB", tags=("bLUE",), zone="z0", passing=True)
         wanted = ServiceQuery(ask.name, only_passing=True, tags=ask.tags, node_meta=ask.node_meta)
         site.log.do(SetQuery(PreparedQuery("cccccccc-0000-4000-8000-000000000001", "chosen", service=wanted), create=True))
-        for who in RIGHTS:
+        for who in PERMISSIONS:
             found = json.loads((await agent.get("/v1/query/chosen/execute", who)).body)["Nodes"]
             assert sorted(map(readers.FROM_JSON["instances"], found)) == sorted(site.model.rows(ask, who))
             assert agent.tap.way() == "asks"

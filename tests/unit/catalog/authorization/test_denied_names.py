@@ -3,7 +3,7 @@
 import pytest
 
 from rostra.catalog.agentless.node_view import NodeView
-from rostra.catalog.authorization.command_rights import check_command
+from rostra.catalog.authorization.command_permissions import check_command
 from rostra.common.access.caller import ReportingCaller
 from rostra.common.access.questions import parse_question
 from rostra.common.agent_api.guard import Guard

@@ -105,10 +105,10 @@ async def test_a_token_regains_no_right(taking: str, revives: bool) -> None:
     file, old = cluster.backup(), cluster.rules("t")
     TAKINGS[taking](cluster)
     cluster.token(ANONYMOUS_TOKEN, secret_id="")
-    rights = {name: cluster.rules(name) for name in ("t", "direct", ANONYMOUS_TOKEN)}
-    assert rights["t"] != old
+    permissions = {name: cluster.rules(name) for name in ("t", "direct", ANONYMOUS_TOKEN)}
+    assert permissions["t"] != old
     await cluster.restore(file, revives_tokens=revives)
-    assert {name: cluster.rules(name) for name in rights} == rights
+    assert {name: cluster.rules(name) for name in permissions} == permissions
     assert "p" in cluster.access.policies
 
 

@@ -14,7 +14,7 @@ from .secure_state import FORMATS, TAKINGS, Cluster
 WRITE, READ = 'operator = "write"', 'operator = "read"'
 
 
-def with_rights(**more):
+def with_permissions(**more):
     cluster = Cluster("a", **more)
     cluster.policy("p", name="config")
     cluster.policy("other", name="ops")
@@ -30,7 +30,7 @@ def with_rights(**more):
 
 @FORMATS
 async def test_what_is_named_returns_and_nothing_else(in_consuls_format):
-    cluster = with_rights()
+    cluster = with_permissions()
     file = cluster.backup(in_consuls_format=in_consuls_format)
     cluster.policy("p", "", name="config")
     cluster.policy("other", READ, name="ops")
@@ -49,7 +49,7 @@ async def test_what_is_named_returns_and_nothing_else(in_consuls_format):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("taking", [each for each in TAKINGS if each != "the links are removed"])
-async def test_a_token_has_its_rights_again(taking):
+async def test_a_token_has_its_permissions_again(taking):
     cluster = Cluster("a")
     cluster.policy("p")
     cluster.role("r", "p")
@@ -61,7 +61,7 @@ async def test_a_token_has_its_rights_again(taking):
 
 
 async def test_a_role_brings_its_deleted_policy_for_itself_alone():
-    cluster = with_rights()
+    cluster = with_permissions()
     file = cluster.backup()
     cluster.delete("r", kind=AccessKind.ROLE)
     cluster.delete("p", kind=AccessKind.POLICY)
@@ -70,7 +70,7 @@ async def test_a_role_brings_its_deleted_policy_for_itself_alone():
 
 
 async def test_a_policy_that_was_made_anew_gets_the_rules_of_the_file():
-    cluster = with_rights()
+    cluster = with_permissions()
     file = cluster.backup()
     cluster.delete("p", kind=AccessKind.POLICY)
     cluster.policy("anew", READ, name="config")
@@ -80,7 +80,7 @@ async def test_a_policy_that_was_made_anew_gets_the_rules_of_the_file():
 
 
 async def test_a_binding_rule_needs_its_auth_method():
-    cluster = with_rights()
+    cluster = with_permissions()
     file = cluster.backup()
     cluster.delete("sso", kind=AccessKind.AUTH_METHOD)
     with pytest.raises(BadRequest, match="Add -revive-auth-method sso"):
@@ -102,7 +102,7 @@ async def test_a_binding_rule_needs_its_auth_method():
     ],
 )
 async def test_a_refusal_comes_before_anything_is_in_the_log(names, level, error, text):
-    cluster = with_rights(level=level)
+    cluster = with_permissions(level=level)
     index = cluster.state.applied_index
     with pytest.raises(error, match=text):
         await cluster.restore(cluster.backup(), names=names)

@@ -185,7 +185,7 @@ async def test_a_wrong_place_is_refused_by_name(world):
 
 
 @pytest.mark.usefixtures("one_entry_a_page")
-async def test_each_page_needs_the_rights_of_its_own_token(world):
+async def test_each_page_needs_the_permissions_of_its_own_token(world):
     blind, deleted = await token(world, ""), await token(world, RULES)
     places = [(await ask(world, name, deleted, paged=True, **fields)).next for name, fields in LISTS]
     await delete_token(world, deleted)

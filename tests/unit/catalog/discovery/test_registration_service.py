@@ -197,7 +197,7 @@ async def test_a_stream_is_for_one_program(ready: World) -> None:
         await one.say(program("q"))
 
 
-async def test_it_needs_the_rights_of_a_registration(tmp_path: Path) -> None:
+async def test_it_needs_the_permissions_of_a_registration(tmp_path: Path) -> None:
     world = await start(settings(tmp_path))
     node, service = 'node "p" { policy = "write" }', 'service "web" { policy = "write" }'
     try:

@@ -88,7 +88,7 @@ async def test_a_link_hides_its_wan_namesake_and_survives_a_long_partition() -> 
         with pytest.raises(NoPath, match="link east is down"):
             await west.read()
         with pytest.raises(NoPath, match="link east is down"):
-            await west.views.reach("east").callers.rights("root")
+            await west.views.reach("east").callers.permissions("root")
         west.provider.recover()
         await asyncio.sleep(30)
         assert (await west.read()).contact.known_leader
@@ -99,22 +99,22 @@ async def test_a_new_certificate_keeps_the_views_and_a_new_link_drops_them() -> 
     async with linked() as west:
         await west.read()
         hub, streams = west.views.reach("east"), west.provider.open["Watch"]
-        rights = await hub.callers.rights(OTHER.secret_id)
+        permissions = await hub.callers.permissions(OTHER.secret_id)
         west.link.generation += 1
         await west.update()
-        assert (west.views.reach("east"), rights.is_current, west.provider.open["Watch"]) == (hub, True, streams)
+        assert (west.views.reach("east"), permissions.is_current, west.provider.open["Watch"]) == (hub, True, streams)
         west.link = west.new_link("second")
         await west.update()
-        assert (west.views.in_use(), rights.is_current, west.provider.open["Watch"]) == ([], False, streams - 1)
+        assert (west.views.in_use(), permissions.is_current, west.provider.open["Watch"]) == ([], False, streams - 1)
         assert (await west.read()).contact.known_leader
 
 
 @in_virtual_time
-async def test_a_refusal_ends_a_request_that_waits_for_its_rights() -> None:
+async def test_a_refusal_ends_a_request_that_waits_for_its_permissions() -> None:
     async with linked() as west:
         await west.read()
         west.provider.hang()
-        waiting = asyncio.create_task(west.views.reach("east").callers.rights("root"))
+        waiting = asyncio.create_task(west.views.reach("east").callers.permissions("root"))
         await asyncio.sleep(0.5)
         west.link.state = LinkState.REFUSED
         west.router.take_links([west.link], lambda link, address: pytest.fail("a refused link must not connect"))

@@ -87,7 +87,7 @@ async def test_a_template_answers_names_and_is_not_found_by_its_id(near):
         await near.queries.execute(query_id)
 
 
-async def test_rights_to_queries_and_to_what_they_find(tmp_path):
+async def test_permissions_to_queries_and_to_what_they_find(tmp_path):
     world = await start(settings(tmp_path))
     writer = await token(world, 'query "mine" { policy = "write" }')
     sees_web = await token(world, 'service "web" { policy = "read" } node "n2" { policy = "read" }')

@@ -71,7 +71,7 @@ async def test_a_change_outside_the_selection_sends_nothing(world: World, fields
     call.cancel()
 
 
-async def test_the_list_follows_the_rights_and_ends_with_the_token(world: World) -> None:
+async def test_the_list_follows_the_permissions_and_ends_with_the_token(world: World) -> None:
     secret = await token(world, WEB + 'node "n1" { policy = "read" }')
     call = watch(world, secret)
     assert await nodes(call) == ["n1"]

@@ -56,7 +56,7 @@ class Agent:
 
     async def catch_up(self) -> None:
         await self.hub.read((), Consistency.DEFAULT)
-        await self.hub.callers.rights(SECRET)
+        await self.hub.callers.permissions(SECRET)
 
     def dns(self, name: str, qtype: str = "A", **changed: float) -> asyncio.Future[bytes]:
         """Asks as a socket does. The same records and weights always give the same order."""
@@ -75,7 +75,7 @@ class Agent:
     async def read(self, topic: Topic, consistency: Consistency = Consistency.DEFAULT) -> Reading:
         """Reads as the gateway does."""
         barrier = None if consistency is Consistency.STALE else await self.hub.barrier(consistency)
-        topics, told = (await self.hub.callers.rights(SECRET)).see((topic,)), asyncio.get_running_loop().create_future()
+        topics, told = (await self.hub.callers.permissions(SECRET)).see((topic,)), asyncio.get_running_loop().create_future()
         if reading := self.hub.peek(topics, barrier):
             return reading
         return await (told if self.hub.ask(topics[0], told.set_result, consistency) else self.hub.read(topics, consistency))

@@ -121,7 +121,7 @@ async def test_in_an_outage_a_name_that_was_asked_once_is_answered_for_every_typ
 
 
 @in_virtual_time
-async def test_a_question_on_its_way_is_answered_with_the_rights_that_the_token_has_by_then() -> None:
+async def test_a_question_on_its_way_is_answered_with_the_permissions_that_the_token_has_by_then() -> None:
     async with catalogs() as both, agent_at(both, "client") as agent:
         agent.server.hang()
         await agent.server.role.writes.write(hide("web"))

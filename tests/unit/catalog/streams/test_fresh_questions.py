@@ -21,7 +21,7 @@ ON_B = Registration(Node("b", "10.0.0.2"), service=Service("web", "web"))
 
 def ask(agent, consistency):
     told = asyncio.get_running_loop().create_future()
-    assert agent.hub.ask(agent.hub.callers.rights_now(SECRET).see((WEB,))[0], told.set_result, consistency)
+    assert agent.hub.ask(agent.hub.callers.permissions_now(SECRET).see((WEB,))[0], told.set_result, consistency)
     return told
 
 
@@ -59,7 +59,7 @@ async def test_only_an_older_server_needs_a_barrier(monkeypatch, consistency, by
 
 @pytest.mark.parametrize("wait_s", [0.01, pytest.param(0.4, marks=pytest.mark.ci)], ids=["prompt", "late"])
 @in_virtual_time
-async def test_the_answer_has_the_state_and_the_rights_after_the_wait(monkeypatch, wait_s):
+async def test_the_answer_has_the_state_and_the_permissions_after_the_wait(monkeypatch, wait_s):
     async with catalogs() as both, agent_at(both, "client") as agent:
         waits = hold_rounds(agent.server, monkeypatch)
         reading = asyncio.create_task(agent.reader.read((WEB,), Consistency.DEFAULT))

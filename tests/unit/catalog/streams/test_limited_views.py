@@ -64,8 +64,8 @@ async def hub(world: World) -> AsyncIterator[Hub]:
 
 
 async def names(hub: Hub, secret: str, *topics: Topic) -> list[list[str]]:
-    rights = await hub.callers.rights(secret)
-    reading = await hub.read(rights.see(topics), Consistency.DEFAULT)
+    permissions = await hub.callers.permissions(secret)
+    reading = await hub.read(permissions.see(topics), Consistency.DEFAULT)
     return [[entry.key for entry in view.entries()] for view in reading.views]
 
 
@@ -78,7 +78,7 @@ async def test_each_token_sees_its_part(hub: Hub) -> None:
 
 async def test_a_view_tells_whether_it_hides_something(hub: Hub, world: World) -> None:
     async def hides(topic: Topic) -> bool:
-        return (await hub.read((await hub.callers.rights(WEB)).see((topic,)), Consistency.DEFAULT)).views[0].hides
+        return (await hub.read((await hub.callers.permissions(WEB)).see((topic,)), Consistency.DEFAULT)).views[0].hides
 
     assert [await hides(topic) for topic in (NODES, SERVICES, Topic(TopicKind.SERVICE, "db"))] == [False, True, True]
     await world.role.writes.write(Deregistration("n2"))
@@ -88,20 +88,20 @@ async def test_a_view_tells_whether_it_hides_something(hub: Hub, world: World) -
 async def test_an_unknown_token_is_refused_and_leaves_nothing_behind(hub: Hub) -> None:
     for _ in range(3):
         with pytest.raises(PermissionDenied, match=r"^ACL not found$"):
-            await hub.callers.rights("no such token")
+            await hub.callers.permissions("no such token")
     assert hub.stats()["views"]["tokens"] == "0"
 
 
-async def test_a_change_of_the_rights_changes_the_views(hub: Hub, world: World) -> None:
+async def test_a_change_of_the_permissions_changes_the_views(hub: Hub, world: World) -> None:
     assert await names(hub, WEB, SERVICES) == [["web"]]
     ended = asyncio.Event()
-    rights = await hub.callers.rights(WEB)
-    rights.listen(ended.set)
-    assert rights.caller.allows(Resource.SERVICE, Level.WRITE, "web")
+    permissions = await hub.callers.permissions(WEB)
+    permissions.listen(ended.set)
+    assert permissions.caller.allows(Resource.SERVICE, Level.WRITE, "web")
     await world.role.writes.write(SetAccess(Policy(POLICY, "web", rules=RULES.replace('"web"', '"db"'))))
     async with asyncio.timeout(60):
         await ended.wait()
-    assert not rights.is_current
+    assert not permissions.is_current
     assert await names(hub, WEB, SERVICES) == [["db"]]
     await world.role.writes.write(RemoveAccess(AccessKind.TOKEN, "33333333-3333-3333-3333-333333333333"))
     with pytest.raises(PermissionDenied):

@@ -57,7 +57,7 @@ async def read(hub: Hub, topic: Topic, consistency: Consistency = Consistency.DE
 
 
 async def read_as(hub: Hub, secret: str, topic: Topic) -> View:
-    return await read(hub, (await hub.callers.rights(secret)).see((topic,))[0])
+    return await read(hub, (await hub.callers.permissions(secret)).see((topic,))[0])
 
 
 def keys(view: View) -> list[str]:
@@ -313,5 +313,5 @@ async def test_long_names_count_as_bytes_of_views(leader: World, add_hub: AddHub
 async def test_texts_that_are_too_long_for_a_token_do_not_end_the_stream(guarded: World, add_hub: AddHub) -> None:
     hub = add_hub(guarded, down_policy=DownPolicy.KEEP)
     await read(hub, NODES)
-    found = await asyncio.gather(*(hub.callers.rights(f"{number}{'x' * 60_000}") for number in range(200)), return_exceptions=True)
+    found = await asyncio.gather(*(hub.callers.permissions(f"{number}{'x' * 60_000}") for number in range(200)), return_exceptions=True)
     assert ({str(each) for each in found}, hub.stats()["views"]["reconnects"]) == ({"ACL not found"}, "0")

@@ -45,8 +45,8 @@ def reading(**names):
 
 
 async def views(world, secret, *topics):
-    rights = await world.hub.callers.rights(secret)
-    return [view.values() for view in (await world.hub.read(rights.see(topics), Consistency.DEFAULT)).views]
+    permissions = await world.hub.callers.permissions(secret)
+    return [view.values() for view in (await world.hub.read(permissions.see(topics), Consistency.DEFAULT)).views]
 
 
 async def sees_check(world, secret):

@@ -42,7 +42,7 @@ async def preloading(*registrations, **settings):
         await client.write(*registrations)
         client.is_useful = True
         client.responder.first_lookups = FirstLookups(client.hub)
-        client.preloader = Preloader(client.hub, lambda: client.hub.callers.rights_now(SECRET), lambda: client.is_useful)
+        client.preloader = Preloader(client.hub, lambda: client.hub.callers.permissions_now(SECRET), lambda: client.is_useful)
         task = client.agent.tasks.create_task(client.preloader.run())
         await next_round()
         yield client

@@ -88,7 +88,7 @@ async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
     bench = Bench(await start(settings(tmp_path)), is_near=request.param == "near")
     task = asyncio.create_task(bench.hub.run())
     await bench.register("n1", "Web")
-    await bench.hub.callers.rights(MANAGEMENT)
+    await bench.hub.callers.permissions(MANAGEMENT)
     yield bench
     task.cancel()
     with contextlib.suppress(asyncio.CancelledError):
@@ -182,7 +182,7 @@ async def test_what_the_anonymous_token_may_no_longer_see_is_not_shown_from_an_e
     async def allow(*policies: Link) -> None:
         await bench.world.role.writes.write(SetAccess(Token(ANONYMOUS_TOKEN, "anonymous", policies=policies)))
         await bench.hub.read((), DEFAULT)
-        await bench.hub.callers.rights("")
+        await bench.hub.callers.permissions("")
 
     await allow(Link(MANAGEMENT_POLICY))
     assert await bench.read("web", secret="") == ["n1"]
@@ -227,7 +227,7 @@ async def twin_of(bench: Bench, secret: str, number: int, expiration_time_ns: in
     accessor_id, twin_secret = (f"{kind}-0000-4000-8000-{number:012}" for kind in ("11111111", "22222222"))
     twin = Token(accessor_id, twin_secret, policies=original.policies, expiration_time_ns=expiration_time_ns)
     await bench.world.role.writes.write(SetAccess(twin, create=True))
-    await bench.hub.callers.rights(twin_secret)
+    await bench.hub.callers.permissions(twin_secret)
     return twin
 
 
@@ -245,7 +245,7 @@ async def spoil(bench: Bench, twin: Token, how: str, monkeypatch: pytest.MonkeyP
 @pytest.mark.parametrize("consistency", [DEFAULT, STALE])
 async def test_the_tokens_of_others_fail_no_read(bench: Bench, monkeypatch: pytest.MonkeyPatch, how: str, consistency: Consistency) -> None:
     own = await token(bench.world, READS_ALL)
-    await bench.hub.callers.rights(own)
+    await bench.hub.callers.permissions(own)
     twins = [await twin_of(bench, own, number, 2**62) for number in range(3)]
     monkeypatch.setattr(TokenWatch, "told", lambda *_: None)  # the news about them are still on their way
     for twin in twins:
@@ -258,7 +258,7 @@ async def test_the_tokens_of_others_fail_no_read(bench: Bench, monkeypatch: pyte
 @pytest.mark.parametrize("how", ["deleted", "changed"])
 async def test_a_view_goes_on_when_the_token_of_its_subscription_ends(bench: Bench, monkeypatch: pytest.MonkeyPatch, how: str) -> None:
     own = await token(bench.world, READS_ALL)
-    await bench.hub.callers.rights(own)
+    await bench.hub.callers.permissions(own)
     twin, reader = await twin_of(bench, own, 0), bench.reader(own)
     view = (await reader.read((NODES,), DEFAULT)).views[0]
     sizes: list[int] = []

@@ -1,4 +1,4 @@
-"""Every byte that a process with few rights receives on a Watch stream: nothing of it is about a hidden record."""
+"""Every byte that a process with few permissions receives on a Watch stream: nothing of it is about a hidden record."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ NAMES = {
     TopicKind.NODE_SESSIONS: ("n1", MARK),
 }
 """The names under which topics are watched. Other kinds have one topic, with the empty name."""
-RIGHTS = {
+PERMISSIONS = {
     "anonymous": "",
     "some": 'node "n1" { policy = "read" } service "web" { policy = "read" } key_prefix "app/" { policy = "read" }',
 }
@@ -78,12 +78,12 @@ async def received(world: World, secret: str) -> bytes:
     return b"".join(messages)
 
 
-@pytest.mark.parametrize("rights", RIGHTS)
-async def test_a_stream_has_no_hidden_name_and_no_secret(tmp_path: Path, rights: str) -> None:
+@pytest.mark.parametrize("permissions", PERMISSIONS)
+async def test_a_stream_has_no_hidden_name_and_no_secret(tmp_path: Path, permissions: str) -> None:
     world = await start(settings(tmp_path))
     await write_hidden(world, MARK)
     await world.role.writes.write(CreateSession(Session(HIDDEN_SESSION, MARK)))
-    secret = await token(world, RIGHTS[rights]) if RIGHTS[rights] else ""
+    secret = await token(world, PERMISSIONS[permissions]) if PERMISSIONS[permissions] else ""
     everything = await received(world, MANAGEMENT)
     for text in (MARK, HIDDEN_SESSION, "10.0.0.66"):
         assert text.encode() in everything, "the records are there for those who may see them"
@@ -92,5 +92,5 @@ async def test_a_stream_has_no_hidden_name_and_no_secret(tmp_path: Path, rights:
     shown = await received(world, secret)
     for text in (MARK, HIDDEN_SESSION, "10.0.0.66", MANAGEMENT):
         assert text.encode() not in shown
-    assert (b"app/x" in shown) == (rights == "some")
+    assert (b"app/x" in shown) == (permissions == "some")
     await stop(world.task)

@@ -20,7 +20,7 @@ from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, Ended, Subscribe
 from rostra.common.role_clients.token_messages import TokenState, TokenStates, WatchTokens, read_grants
 from rostra.errors import BadRequest, Busy, PermissionDenied, Resync
-from rostra.views.access.callers import DownPolicy, Rights
+from rostra.views.access.callers import DownPolicy, TokenPermissions
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
 
@@ -59,8 +59,8 @@ async def members(world: World, count: int) -> list[Token]:
     return tokens
 
 
-async def rights_of(hub: Hub, tokens: list[Token]) -> list[Rights]:
-    return await asyncio.gather(*(hub.callers.rights(each.secret_id) for each in tokens))
+async def permissions_of(hub: Hub, tokens: list[Token]) -> list[TokenPermissions]:
+    return await asyncio.gather(*(hub.callers.permissions(each.secret_id) for each in tokens))
 
 
 async def states(watch: WatchStream) -> list[TokenStates]:
@@ -77,9 +77,9 @@ async def states(watch: WatchStream) -> list[TokenStates]:
 async def test_tokens_share_their_permissions_and_are_no_topics(world: World, hub: Hub) -> None:
     tokens = await members(world, 5)
     topics = hub.stats()["views"]["topics"]
-    found = await rights_of(hub, tokens)
-    assert [rights.caller.accessor_id for rights in found] == [each.accessor_id for each in tokens]
-    assert len({rights.caller.permissions for rights in found}) == 1
+    found = await permissions_of(hub, tokens)
+    assert [permissions.caller.accessor_id for permissions in found] == [each.accessor_id for each in tokens]
+    assert len({permissions.caller.permissions for permissions in found}) == 1
     assert hub.stats()["views"]["topics"] == topics
 
 
@@ -93,39 +93,39 @@ async def test_tokens_share_their_permissions_and_are_no_topics(world: World, hu
         RemoveAccess(AccessKind.ROLE, ROLE),
     ],
 )
-async def test_no_barrier_passes_a_change_of_rights(world: World, hub: Hub, change: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_barrier_passes_a_change_of_permissions(world: World, hub: Hub, change: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     tokens = await members(world, 20)
-    other = await hub.callers.rights(await token(world, WRITES))
-    before, changes = await rights_of(hub, tokens), hub.changes
+    other = await hub.callers.permissions(await token(world, WRITES))
+    before, changes = await permissions_of(hub, tokens), hub.changes
     assert all(world.role.access.caller_now(each.secret_id).allows(Resource.KEY, Level.READ) for each in tokens)
     monkeypatch.setattr(token_watches, "MAX_ANSWER_BYTES", 1)  # a message for each token
     await world.role.writes.write(change)
     await hub.barrier(Consistency.DEFAULT)
-    assert not any(rights.is_current for rights in before)
+    assert not any(permissions.is_current for permissions in before)
     assert other.is_current
     assert hub.changes > changes
-    assert not any(rights.caller.allows(Resource.KEY, Level.READ) for rights in await rights_of(hub, tokens))
+    assert not any(permissions.caller.allows(Resource.KEY, Level.READ) for permissions in await permissions_of(hub, tokens))
     assert not any(world.role.access.caller_now(each.secret_id).allows(Resource.KEY, Level.READ) for each in tokens)
 
 
 @pytest.mark.ci
-async def test_a_new_stream_ends_only_the_rights_that_changed_meanwhile(world: World, hub: Hub) -> None:
+async def test_a_new_stream_ends_only_the_permissions_that_changed_meanwhile(world: World, hub: Hub) -> None:
     tokens = await members(world, 3)
-    found = await rights_of(hub, tokens)
+    found = await permissions_of(hub, tokens)
     world.role.stream_servicer.end_watches(Resync("the test ends the stream"))
     await world.role.writes.write(RemoveAccess(AccessKind.TOKEN, tokens[0].accessor_id))
     await world.role.writes.write(SetAccess(replace(tokens[1], roles=())))
     await world.until(lambda: not found[0].is_current and not found[1].is_current)
     with pytest.raises(PermissionDenied, match=r"^ACL not found$"):
-        await hub.callers.rights(tokens[0].secret_id)
-    assert not (await hub.callers.rights(tokens[1].secret_id)).caller.allows(Resource.KEY, Level.READ)
+        await hub.callers.permissions(tokens[0].secret_id)
+    assert not (await hub.callers.permissions(tokens[1].secret_id)).caller.allows(Resource.KEY, Level.READ)
     assert found[2].is_current
     assert hub.stats()["views"]["tokens"] == "2"
 
 
 async def test_a_token_with_a_long_policy_is_found(world: World, hub: Hub) -> None:
     secret = await token(world, WRITES + "\n" * 5000)
-    assert (await hub.callers.rights(secret)).caller.allows(Resource.KEY, Level.WRITE)
+    assert (await hub.callers.permissions(secret)).caller.allows(Resource.KEY, Level.WRITE)
 
 
 async def test_a_stream_hears_only_of_its_own_tokens(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

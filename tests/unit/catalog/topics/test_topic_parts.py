@@ -91,7 +91,7 @@ def test_tokens_that_see_the_same_share_memory_and_messages_until_they_do_not() 
     assert [number for number, view in server.views.items() if "own7" in view] == [7]
 
 
-def test_rights_to_other_keys_do_not_divide_a_prefix() -> None:
+def test_permissions_to_other_keys_do_not_divide_a_prefix() -> None:
     server = Server()
     one, other = (server.publications.open(keys_topic(b"a/"), reader('key_prefix "a/b"', f'key_prefix "{own}"')) for own in "0z")
     assert one.origin is other.origin

@@ -264,7 +264,7 @@ def test_what_is_appended_to_a_token_replaces_nothing(rostra: Rostra, agent: Fak
     }
 
 
-def test_rights_can_come_from_a_template(rostra: Rostra, agent: FakeAgent) -> None:
+def test_permissions_can_come_from_a_template(rostra: Rostra, agent: FakeAgent) -> None:
     template = {"TemplateName": "builtin/service", "TemplateVariables": {"Name": "web"}}
     agent.answers["PUT /v1/acl/role"] = {"ID": "1", "Name": "r", "Description": "", "TemplatedPolicies": [template]}
     outcome = rostra("acl", "role", "create", "-name=r", "-templated-policy=builtin/service", "-var=name:web")

@@ -39,7 +39,7 @@ def test_policies_of_other_datacenters_are_not_read():
     assert granted.allows(Resource.KEY, Level.READ, "b")
 
 
-def test_a_token_with_an_unreadable_policy_has_no_rights_even_if_the_default_is_allow():
+def test_a_token_with_an_unreadable_policy_has_no_permissions_even_if_the_default_is_allow():
     lines = []
     granted = Grants("dc1", Level.WRITE, lines.append).permissions(Token("t"), [READER, Policy("3", "broken", rules="key {{")], [])
     assert not any(granted.allows(resource, Level.READ, "b") for resource in Resource)
@@ -62,7 +62,7 @@ def test_a_long_policy_is_read_in_a_thread_and_kept():
 
 
 @pytest.mark.ci
-def test_a_token_with_too_many_rules_has_no_rights():
+def test_a_token_with_too_many_rules_has_no_permissions():
     async def scenario():
         lines = []
         grants = Grants("dc1", Level.WRITE, lines.append)

@@ -37,7 +37,7 @@ def test_each_kind_is_named_here_and_if_it_is_gossiped_at_every_other_node(name)
     assert (there[kind.subject].text == f"far: {kind.text}") == kind.is_gossiped
 
 
-def test_only_a_refusal_of_the_node_is_told_without_rights_and_only_in_fixed_words():
+def test_only_a_refusal_of_the_node_is_told_without_permissions_and_only_in_fixed_words():
     def told(*own):
         return of_refusal([NodeProcess("gossip", ("gossip",), ProcessState.RUNNING, troubles=own)])
 

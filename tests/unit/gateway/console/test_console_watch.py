@@ -18,7 +18,7 @@ from rostra.gateway.console.watch import MAX_STREAMS, Watches
 from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.v1 import common_pb2
 from rostra.v1 import console_pb2 as console
-from rostra.views.access.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from tests.support.virtual_time import START_S, run, stopped_clock
 from tests.support.waiting import until
 
@@ -207,14 +207,14 @@ def test_nothing_runs_without_readers():
     run(main())
 
 
-def test_a_stream_ends_when_the_rights_of_its_token_change():
+def test_a_stream_ends_when_the_permissions_of_its_token_change():
     async def main():
-        servers, watches, rights = Servers("a"), Watches(), Rights(unrestricted(), {})
-        ended, other = [await watches.stream("services", "all", servers.ask, each) for each in (rights, EVERYBODY)]
+        servers, watches, permissions = Servers("a"), Watches(), TokenPermissions(unrestricted(), {})
+        ended, other = [await watches.stream("services", "all", servers.ask, each) for each in (permissions, EVERYBODY)]
         await anext(ended), await anext(other)
         last = asyncio.ensure_future(anext(ended, "end"))
         await asyncio.sleep(1)
-        rights.end()
+        permissions.end()
         assert (await last, clock()) == ("end", 1)
         servers.set("b")
         assert "b" in decoded(await anext(other))[1]["set"]
@@ -258,8 +258,8 @@ def test_the_number_of_streams_is_limited():
 def test_a_compressed_stream_is_one_gzip_file():
     async def main():
         servers = Servers(*(f"service-{number}" for number in range(200)))
-        watches, rights = Watches(), Rights(unrestricted(), {})
-        streams = [gzipped(await watches.stream("services", "all", servers.ask, rights)) for _ in range(2)]
+        watches, permissions = Watches(), TokenPermissions(unrestricted(), {})
+        streams = [gzipped(await watches.stream("services", "all", servers.ask, permissions)) for _ in range(2)]
         unpackers = [zlib.decompressobj(31) for _ in streams]
         parts = [await anext(stream) for stream in streams]
         texts = [unpacker.decompress(part) for unpacker, part in zip(unpackers, parts, strict=True)]
@@ -268,7 +268,7 @@ def test_a_compressed_stream_is_one_gzip_file():
         assert len(parts[0]) < len(texts[0]) / 5
         servers.set("service-7")
         assert "service-7" in decoded(unpackers[0].decompress(await anext(streams[0])))[1]["set"]
-        rights.end()
+        permissions.end()
         assert unpackers[0].decompress(await anext(streams[0])) == b""
         assert unpackers[0].eof, "length and checksum are right"
         await streams[1].aclose()

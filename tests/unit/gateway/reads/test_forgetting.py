@@ -14,23 +14,23 @@ from rostra.gateway import role
 from rostra.gateway.reads.reads import JITTER_FRACTION
 from rostra.gateway.reads.resultsets import UNUSED_PERIODS, UNUSED_S
 from rostra.gateway.settings import GatewaySettings
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 from tests.support.waiting import until
 
 from ..conftest import World
 
 
-class RightsOfTest(Rights):
+class PermissionsOfTest(TokenPermissions):
     """Without slots, so that it can have a weak reference."""
 
 
 @pytest.mark.ci
-async def test_a_running_gateway_forgets_reads_with_the_rights_and_the_secret_of_their_token(
+async def test_a_running_gateway_forgets_reads_with_the_permissions_and_the_secret_of_their_token(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     world.hub.register("n1", "web")
-    listener, tokens = world.role.listener, {"deleted": RightsOfTest(unrestricted(), {})}
-    rights = weakref.ref(tokens["deleted"])
+    listener, tokens = world.role.listener, {"deleted": PermissionsOfTest(unrestricted(), {})}
+    permissions = weakref.ref(tokens["deleted"])
     monkeypatch.setattr(listener.guard, "_callers", SimpleNamespace(is_on=True, rights_now=tokens.get))
     connection = await world.connect()
     for _ in range(2):
@@ -40,12 +40,12 @@ async def test_a_running_gateway_forgets_reads_with_the_rights_and_the_secret_of
     await until(lambda: not listener.connections)
     tokens.clear()
     gc.collect()
-    assert (len(listener.reads.results), rights() is None, "deleted" in repr(vars(listener.memo))) == (1, False, True)
+    assert (len(listener.reads.results), permissions() is None, "deleted" in repr(vars(listener.memo))) == (1, False, True)
     monkeypatch.setattr(role, "UNUSED_S", 0.0)
     running = asyncio.create_task(world.role.run())
     await until(lambda: not len(listener.reads.results))
     running.cancel()
-    assert (rights(), "deleted" in repr(vars(listener.memo))) == (None, False)
+    assert (permissions(), "deleted" in repr(vars(listener.memo))) == (None, False)
 
 
 @pytest.mark.parametrize(("pause", "is_kept"), [(UNUSED_PERIODS, True), (UNUSED_PERIODS + 1, False)])

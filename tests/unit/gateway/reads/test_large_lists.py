@@ -81,8 +81,8 @@ class Gateway:
     async def get(self, path, query="", secret=MANAGEMENT, *, encoding="", without_views=False):
         TOKEN.set(secret)
         name, _, tail = path.partition("/")
-        parameters, rights = Parameters(quote(query, safe="&=")), await self.hub.callers.rights(secret)
-        request = SimpleNamespace(tail=tail, parameters=parameters, headers={"accept-encoding": encoding}, rights=rights)
+        parameters, permissions = Parameters(quote(query, safe="&=")), await self.hub.callers.permissions(secret)
+        request = SimpleNamespace(tail=tail, parameters=parameters, headers={"accept-encoding": encoding}, permissions=permissions)
         prepared = getattr(self.endpoints, name)(request)
         if name == "services":
             answer = await prepared

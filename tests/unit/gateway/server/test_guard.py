@@ -6,7 +6,7 @@ import pytest
 
 from rostra.common.rpc.caller import CLIENT
 from rostra.errors import PermissionDenied
-from rostra.gateway.api.base.rights import AGENT_READ, NO_RIGHTS, OPERATOR_READ, SEE_NODES
+from rostra.gateway.api.base.permissions import AGENT_READ, NO_PERMISSIONS, OPERATOR_READ, SEE_NODES
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.server.guard import Guard
@@ -17,8 +17,8 @@ async def echo(request):
     return request
 
 
-def route(rights, method="GET"):
-    return Route(method, "/v1/test", "", echo, rights, parameters=("dc",))
+def route(permissions, method="GET"):
+    return Route(method, "/v1/test", "", echo, permissions, parameters=("dc",))
 
 
 def request(query=""):
@@ -51,7 +51,7 @@ async def test_a_right_that_only_hides_entries_refuses_no_request():
     assert (await guard_of().act_for(route([SEE_NODES]), request("token=other"), echo)).secret == "other"
 
 
-async def test_a_request_for_another_datacenter_has_the_rights_of_its_token_there():
+async def test_a_request_for_another_datacenter_has_the_permissions_of_its_token_there():
     there = SimpleNamespace(callers=callers_of({"mine": 'operator = "read"'})[0])
     guard = guard_of(datacenters=SimpleNamespace(reach={"dc2": there}.get))
     await guard.act_for(route(OPERATOR_READ), request("token=mine&dc=dc2"), echo)
@@ -60,5 +60,5 @@ async def test_a_request_for_another_datacenter_has_the_rights_of_its_token_ther
 
 
 async def test_a_write_names_its_client_for_the_audit_log_and_the_rate_limits():
-    await guard_of().act_for(route(NO_RIGHTS, "PUT"), request(), echo)
+    await guard_of().act_for(route(NO_PERMISSIONS, "PUT"), request(), echo)
     assert CLIENT.get() == "10.0.0.7"

@@ -16,7 +16,7 @@ from rostra.common.model.topics import TopicKind
 from rostra.common.rpc.caller import TOKEN
 from rostra.gateway.server.cycle import STREAM_BUFFER_BYTES
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings, Limits
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 from tests.support.waiting import until
 
 from ..conftest import Connection, World
@@ -141,7 +141,7 @@ async def test_tokens_that_see_the_same_share_a_prepared_read_unless_it_checks_a
     def prepared(url: bytes, visible: str) -> object:
         head = router.head("GET", url, {})
         sets = dict.fromkeys(TopicKind, visible) | {TopicKind.KEYS: str(next(numbers))}
-        return router.prepare(head, head.request(b"", "").acting("secret", Rights(unrestricted(), sets)))
+        return router.prepare(head, head.request(b"", "").acting("secret", TokenPermissions(unrestricted(), sets)))
 
     assert prepared(b"/v1/health/service/web", "a") is prepared(b"/v1/health/service/web", "a")
     assert [topic.visible_set for topic in prepared(b"/v1/health/service/web", "b").topics] == ["b"]

@@ -10,7 +10,7 @@ from rostra.views.access.callers import Callers, DownPolicy
 
 
 class KnownTokens:
-    """The part of a hub that ``Callers`` needs. The anonymous token exists and has no rights."""
+    """The part of a hub that ``Callers`` needs. The anonymous token exists and has no permissions."""
 
     def __init__(self, rules: Mapping[str, str]) -> None:
         """``rules`` has the policy of each secret."""

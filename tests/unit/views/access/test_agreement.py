@@ -79,8 +79,8 @@ async def test_without_a_catalog_that_agrees_every_token_is_refused_until_one_do
             process.agreement.accept(address, hello)
         assert process.drops == drops
     with pytest.raises(NotServed, match=reason):
-        await process.callers.rights("")
+        await process.callers.permissions("")
     process.agreement.follow(Hello(own))
     process.tokens.upstream = "a"
-    assert await process.callers.rights("")
+    assert await process.callers.permissions("")
     assert process.callers.is_on is (own is ON)

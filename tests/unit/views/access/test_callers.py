@@ -42,22 +42,22 @@ TOKENS = {"web": grants("1", 'service "web" { policy = "write" }', visible="some
 async def test_without_a_server_the_down_policy_decides(policy: DownPolicy, known: bool, unknown: bool) -> None:
     catalog = catalog_of(TOKENS)
     callers = Callers(catalog, "dc1", policy)
-    await callers.rights("web")
+    await callers.permissions("web")
     catalog.upstream = ""
     callers.lost()
     for secret, is_allowed in (("web", known), ("never seen", unknown), ("never seen", unknown)):
         if is_allowed:
-            assert (await callers.rights(secret)).caller.allows(Resource.SERVICE, Level.WRITE, "web")
+            assert (await callers.permissions(secret)).caller.allows(Resource.SERVICE, Level.WRITE, "web")
         else:
             with pytest.raises(NotServed):
-                await callers.rights(secret)
+                await callers.permissions(secret)
 
 
 async def test_a_token_that_no_server_can_check_gets_an_error_that_clients_repeat() -> None:
     catalog = catalog_of(TOKENS)
     catalog.upstream = ""
     with pytest.raises(RostraError) as raised:
-        await Callers(catalog, "dc1", DownPolicy.KEEP).rights("web")
+        await Callers(catalog, "dc1", DownPolicy.KEEP).permissions("web")
     for error in (raised.value, error_from_detail(detail_from_error(raised.value))):
         assert (http_status(error), grpc_status(error)) == (500, grpc.StatusCode.UNAVAILABLE)
         assert str(error) == "rpc error getting client: no server answers, so the token cannot be checked"
@@ -68,24 +68,24 @@ async def test_a_server_without_access_control_grants_nothing() -> None:
     catalog = catalog_of(TOKENS)
     catalog.refusal = BadRequest("topic.kind 9 is not one that this version knows")
     with pytest.raises(PermissionDenied, match="without access control"):
-        await Callers(catalog, "dc1", DownPolicy.ALLOW).rights("web")
+        await Callers(catalog, "dc1", DownPolicy.ALLOW).permissions("web")
 
 
-async def test_without_access_control_tokens_share_nothing_and_their_rights_end_when_it_begins() -> None:
+async def test_without_access_control_tokens_share_nothing_and_their_permissions_end_when_it_begins() -> None:
     callers = Callers(catalog_of(TOKENS), "dc1")
-    web, other = await callers.rights("web"), await callers.rights("other")
+    web, other = await callers.permissions("web"), await callers.permissions("other")
     assert len({web.scope, other.scope, EVERYBODY.scope}) == 3
     callers.switch(is_on=True)
     assert not web.is_current
-    assert not (await callers.rights("web")).caller.allows(Resource.KEYRING, Level.READ)
+    assert not (await callers.permissions("web")).caller.allows(Resource.KEYRING, Level.READ)
     with pytest.raises(PermissionDenied, match="ACL not found"):
-        await callers.rights("other")
+        await callers.permissions("other")
 
 
 async def test_without_access_control_the_number_of_remembered_tokens_is_bounded() -> None:
     callers = Callers(catalog_of({}), "dc1")
-    found = [await callers.rights(f"secret {number}") for number in range(MAX_TOKENS + 1)]
-    assert [rights.is_current for rights in found] == [False] + [True] * MAX_TOKENS
+    found = [await callers.permissions(f"secret {number}") for number in range(MAX_TOKENS + 1)]
+    assert [permissions.is_current for permissions in found] == [False] + [True] * MAX_TOKENS
 
 
 async def test_without_access_control_waiting_reads_do_not_displace_each_others_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -93,10 +93,10 @@ async def test_without_access_control_waiting_reads_do_not_displace_each_others_
     callers = Callers(catalog_of({}), "dc1")
     ended: list[str] = []
     for number in range(10):
-        (await callers.rights(f"waiting {number}")).listen(lambda: ended.append("ended"))
-    others = [await callers.rights(f"other {number}") for number in range(200)]
+        (await callers.permissions(f"waiting {number}")).listen(lambda: ended.append("ended"))
+    others = [await callers.permissions(f"other {number}") for number in range(200)]
     assert not ended
-    assert sum(rights.is_current for rights in others) <= 20
+    assert sum(permissions.is_current for permissions in others) <= 20
     callers.switch(is_on=True)
     assert len(ended) == 10
 
@@ -105,19 +105,19 @@ async def test_a_token_ends_when_it_expires() -> None:
     now = [DAY_NS]
     catalog = catalog_of({"short": grants("1", expiration_ns=DAY_NS + 10_000_000)})
     callers = Callers(catalog, "dc1", DownPolicy.KEEP, clock_ns=lambda: now[0])
-    rights, ended = await callers.rights("short"), asyncio.Event()
-    rights.listen(ended.set)
+    permissions, ended = await callers.permissions("short"), asyncio.Event()
+    permissions.listen(ended.set)
     async with asyncio.timeout(60):
         await ended.wait()
     now[0] += 10_000_000
     with pytest.raises(PermissionDenied):
-        await callers.rights("short")
+        await callers.permissions("short")
 
 
 async def test_a_visible_set_is_read_with_a_token_that_is_still_valid() -> None:
     catalog = catalog_of({"a": grants("1", visible="some"), "b": grants("2", visible="some")})
     callers = Callers(catalog, "dc1", DownPolicy.KEEP)
-    (await callers.rights("a"), await callers.rights("b"))
+    (await callers.permissions("a"), await callers.permissions("b"))
     shown = Topic(TopicKind.NODES, "", "some")
     assert callers.token_of(shown) == "b"
     catalog.grant("b", None)
@@ -126,12 +126,12 @@ async def test_a_visible_set_is_read_with_a_token_that_is_still_valid() -> None:
     assert callers.token_of(shown) == ""
 
 
-async def test_a_read_begins_again_when_the_rights_change() -> None:
+async def test_a_read_begins_again_when_the_permissions_change() -> None:
     catalog = catalog_of(TOKENS)
     callers, seen = Callers(catalog, "dc1", DownPolicy.KEEP), []
 
-    async def work(rights: object) -> int:
-        seen.append(rights)
+    async def work(permissions: object) -> int:
+        seen.append(permissions)
         if len(seen) == 1:
             catalog.grant("web", grants("1"))
             await asyncio.Event().wait()
@@ -143,6 +143,6 @@ async def test_a_read_begins_again_when_the_rights_change() -> None:
 
 async def test_without_access_control_everybody_sees_everything() -> None:
     callers = Callers(catalog_of({}), "dc1")
-    assert callers.rights_now("") is EVERYBODY
-    assert (await callers.rights("anything")).caller is EVERYBODY.caller
+    assert callers.permissions_now("") is EVERYBODY
+    assert (await callers.permissions("anything")).caller is EVERYBODY.caller
     assert EVERYBODY.see((NODES,)) == (NODES,)

@@ -21,25 +21,25 @@ async def test_the_recovery_token_operates_its_agent_also_without_servers(down_p
     callers, tokens = callers_of({}, down_policy)
     tokens.upstream = ""
     callers.set_recovery(RECOVERY, "n1")
-    rights = await callers.rights(RECOVERY)
-    caller = rights.caller
+    permissions = await callers.permissions(RECOVERY)
+    caller = permissions.caller
     assert caller.allows(Resource.AGENT, Level.WRITE, "n1")
     assert caller.allows(Resource.NODE, Level.READ, "any")
     assert not caller.allows(Resource.AGENT, Level.READ, "n2")
     assert not caller.allows(Resource.NODE, Level.WRITE, "n1")
     assert not caller.allows(Resource.SERVICE, Level.READ, "web")
     with pytest.raises(NotServed, match="no server answers"):
-        rights.see((NODES,))
+        permissions.see((NODES,))
 
 
-async def test_a_secret_that_the_catalog_knows_too_has_the_rights_of_both() -> None:
+async def test_a_secret_that_the_catalog_knows_too_has_the_permissions_of_both() -> None:
     callers, tokens = callers_of({"twin": 'operator = "write"'})
     callers.set_recovery(RECOVERY, "n1")
-    alone = await callers.rights(RECOVERY)
+    alone = await callers.permissions(RECOVERY)
     with pytest.raises(PermissionDenied, match=r"^ACL not found$"):
         alone.see((NODES,))
     tokens.set(RECOVERY, 'operator = "write"')
-    both, twin = await callers.rights(RECOVERY), await callers.rights("twin")
+    both, twin = await callers.permissions(RECOVERY), await callers.permissions("twin")
     assert not alone.is_current
     assert both.caller.allows(Resource.OPERATOR, Level.WRITE)
     assert both.caller.allows(Resource.AGENT, Level.WRITE, "n1")
@@ -48,37 +48,37 @@ async def test_a_secret_that_the_catalog_knows_too_has_the_rights_of_both() -> N
     assert both.scope != twin.scope, "they must not share answers"
     assert both.caller.visible_set(Resource.NODE) != twin.caller.visible_set(Resource.NODE)
     tokens.remove(RECOVERY)
-    again = await callers.rights(RECOVERY)
+    again = await callers.permissions(RECOVERY)
     assert not both.is_current
     assert again.caller.allows(Resource.AGENT, Level.WRITE, "n1")
     assert not again.caller.allows(Resource.OPERATOR, Level.WRITE)
 
 
-async def test_the_rights_of_the_catalog_come_back_with_a_server() -> None:
+async def test_the_permissions_of_the_catalog_come_back_with_a_server() -> None:
     tokens, now_ns = KnownTokens({RECOVERY: 'operator = "write"'}), [10**9]
     callers = Callers(tokens, "dc1", DownPolicy.DENY, clock_ns=lambda: now_ns[0])
     callers.set_recovery(RECOVERY, "n1")
-    assert (await callers.rights(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
+    assert (await callers.permissions(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
     tokens.upstream = ""
     callers.lost()
-    caller = (await callers.rights(RECOVERY)).caller
+    caller = (await callers.permissions(RECOVERY)).caller
     assert (caller.allows(Resource.AGENT, Level.WRITE, "n1"), caller.allows(Resource.OPERATOR, Level.WRITE)) == (True, False)
     tokens.upstream = "here"
     now_ns[0] += 2 * 10**9
-    assert (await callers.rights(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
+    assert (await callers.permissions(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
 
 
 async def test_a_new_recovery_token_replaces_the_former_one() -> None:
     callers, _ = callers_of({RECOVERY: 'operator = "write"'})
-    assert (await callers.rights(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
+    assert (await callers.permissions(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
     callers.set_recovery(RECOVERY, "n1")
-    rights = await callers.rights(RECOVERY)
-    assert rights.caller.allows(Resource.AGENT, Level.WRITE, "n1")
+    permissions = await callers.permissions(RECOVERY)
+    assert permissions.caller.allows(Resource.AGENT, Level.WRITE, "n1")
     callers.set_recovery("", "n1")
-    assert not rights.is_current
-    assert not (await callers.rights(RECOVERY)).caller.allows(Resource.AGENT, Level.WRITE, "n1")
-    assert (await callers.rights(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
-    assert not (await callers.rights("")).caller.allows(Resource.NODE, Level.READ)
+    assert not permissions.is_current
+    assert not (await callers.permissions(RECOVERY)).caller.allows(Resource.AGENT, Level.WRITE, "n1")
+    assert (await callers.permissions(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
+    assert not (await callers.permissions("")).caller.allows(Resource.NODE, Level.READ)
 
 
 @pytest.mark.parametrize("down_policy", POLICIES)
@@ -87,10 +87,10 @@ async def test_without_servers_an_unknown_token_may_do_nothing(down_policy: Down
     tokens.upstream = ""
     for _ in range(2):
         if down_policy is DownPolicy.ALLOW:
-            assert (await callers.rights("never seen")).caller.allows(Resource.AGENT, Level.READ, "n1")
+            assert (await callers.permissions("never seen")).caller.allows(Resource.AGENT, Level.READ, "n1")
         else:
             with pytest.raises(NotServed):
-                await callers.rights("never seen")
+                await callers.permissions("never seen")
 
 
 async def test_the_present_caller_is_that_of_the_task() -> None:

@@ -30,7 +30,7 @@ async def settle() -> None:
 
 
 class Server:
-    """Also the driver. ``changed`` has the secrets whose rights were ended."""
+    """Also the driver. ``changed`` has the secrets whose permissions were ended."""
 
     upstream = "here"
 
@@ -203,7 +203,7 @@ async def test_the_permissions_of_a_deleted_token_are_freed_but_its_rules_outlas
     server = Server()
     callers = Callers(server.watch, "dc1", DownPolicy.KEEP)
     parsed = callers._grants[Level.DENY]
-    task = asyncio.create_task(callers.rights("web"))
+    task = asyncio.create_task(callers.permissions("web"))
     await settle()
     await server.say("web", 'key "a" { policy = "read" }')
     assert task.result().caller.allows(Resource.KEY, Level.READ, "a")
@@ -227,14 +227,14 @@ async def test_a_cached_token_that_is_refreshed_or_forgotten_waits_for_the_serve
     server = Server()
     callers = Callers(server.watch, "dc1", DownPolicy.KEEP)
     await server.learn("secret", 'operator = "write"')
-    await callers.rights("secret")
+    await callers.permissions("secret")
     if is_forgotten:
         callers.forget_all()
     with stopped_clock():
-        task = asyncio.create_task(callers.rights("secret") if is_forgotten else callers.refresh("secret"))
+        task = asyncio.create_task(callers.permissions("secret") if is_forgotten else callers.refresh("secret"))
         await settle()
         assert not task.done()
         await server.say("secret", 'operator = "read"')
         await server.pass_barriers()
         await task
-    assert not (await callers.rights("secret")).caller.allows(Resource.OPERATOR, Level.WRITE)
+    assert not (await callers.permissions("secret")).caller.allows(Resource.OPERATOR, Level.WRITE)

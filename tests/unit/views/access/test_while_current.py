@@ -1,4 +1,4 @@
-"""A read never has a result of rights that have ended, and their end does not disturb its task."""
+"""A read never has a result of permissions that have ended, and their end does not disturb its task."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ import pytest
 
 from rostra.common.access.caller import unrestricted
 from rostra.errors import NotFound
-from rostra.views.access.callers import Callers, Rights
+from rostra.views.access.callers import Callers, TokenPermissions
 
 
-async def read(work: Callable[[Rights], Awaitable[int]]) -> int:
-    """Each attempt gets new rights."""
+async def read(work: Callable[[TokenPermissions], Awaitable[int]]) -> int:
+    """Each attempt gets new permissions."""
 
-    async def rights(secret: str) -> Rights:
-        return Rights(unrestricted(), {})
+    async def permissions(secret: str) -> TokenPermissions:
+        return TokenPermissions(unrestricted(), {})
 
-    return await Callers.while_current(SimpleNamespace(rights=rights), "secret", work)
+    return await Callers.while_current(SimpleNamespace(permissions=permissions), "secret", work)
 
 
 @pytest.mark.parametrize("then", ["returns", "raises", "waits", "swallows"])
-async def test_the_first_attempt_does_not_count_if_its_rights_end(then: str) -> None:
+async def test_the_first_attempt_does_not_count_if_its_permissions_end(then: str) -> None:
     tasks = []
 
-    async def work(rights: Rights) -> int:
+    async def work(permissions: TokenPermissions) -> int:
         tasks.append(asyncio.current_task())
         if len(tasks) == 1:
-            rights.end()
+            permissions.end()
             if then == "raises":
                 raise NotFound("a name that the token may not see")
             try:
@@ -47,18 +47,18 @@ async def test_the_first_attempt_does_not_count_if_its_rights_end(then: str) -> 
 
 
 async def test_a_timeout_of_the_work_is_its_result() -> None:
-    async def work(rights: Rights) -> int:
+    async def work(permissions: TokenPermissions) -> int:
         raise TimeoutError
 
     with pytest.raises(TimeoutError):
         await read(work)
 
 
-async def test_a_read_that_is_cancelled_as_its_rights_end_does_not_begin_again() -> None:
-    attempts: asyncio.Queue[Rights] = asyncio.Queue()
+async def test_a_read_that_is_cancelled_as_its_permissions_end_does_not_begin_again() -> None:
+    attempts: asyncio.Queue[TokenPermissions] = asyncio.Queue()
 
-    async def work(rights: Rights) -> int:
-        attempts.put_nowait(rights)
+    async def work(permissions: TokenPermissions) -> int:
+        attempts.put_nowait(permissions)
         return await asyncio.Event().wait()
 
     task = asyncio.create_task(read(work))

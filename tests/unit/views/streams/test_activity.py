@@ -151,7 +151,7 @@ async def test_a_write_in_the_background_leaves_the_hub_idle_but_not_with_a_paus
 
 
 @in_virtual_time
-async def test_a_hub_whose_rights_end_with_its_server_is_never_idle() -> None:
+async def test_a_hub_whose_permissions_end_with_its_server_is_never_idle() -> None:
     async with running(DownPolicy.DENY) as (_, _, catalog):
         assert catalog.paces == []
 

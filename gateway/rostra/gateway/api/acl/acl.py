@@ -23,8 +23,8 @@ from rostra.errors import NotFound, PermissionDenied
 from rostra.gateway.api.acl import requests
 from rostra.gateway.api.acl.records import acl_record, expanded_record, replication_record, token_record
 from rostra.gateway.api.acl.requests import AuthMethodBody, BindingRuleBody, BootstrapBody, PolicyBody, RoleBody, TokenBody
+from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, NO_PERMISSIONS
 from rostra.gateway.api.base.refusals import refused_as_in_consul
-from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE, NO_RIGHTS
 from rostra.gateway.api.base.route import DEFAULT_PLACE, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.http.answer import Answer, Header, HttpError, header_text, text_answer
@@ -65,8 +65,8 @@ class AclEndpoints(AclSubject):
     def routes(self) -> Sequence[Route]:
         route = partial(Route, parameters=("dc",), checks=DEFAULT_PLACE)
         return [
-            route("PUT", "/v1/acl/bootstrap", "Creates the first management token.", self.bootstrap, NO_RIGHTS, body=BootstrapBody),
-            route("GET", "/v1/acl/replication", "Shows the ACL replication status.", self.replication, NO_RIGHTS),
+            route("PUT", "/v1/acl/bootstrap", "Creates the first management token.", self.bootstrap, NO_PERMISSIONS, body=BootstrapBody),
+            route("GET", "/v1/acl/replication", "Shows the ACL replication status.", self.replication, NO_PERMISSIONS),
             route("GET", "/v1/acl/policy/name/{name}", "Shows a policy by name.", partial(self.named, AccessKind.POLICY), ACL_READ),
             route("GET", "/v1/acl/role/name/{name}", "Shows a role by name.", partial(self.named, AccessKind.ROLE), ACL_READ),
             *self._routes_of(AccessKind.TOKEN, "accessor", self.set_token, TokenBody, ("policy", "role", "authmethod", "servicename")),
@@ -87,7 +87,7 @@ class AclEndpoints(AclSubject):
         return [
             route("PUT", path, f"Creates {one}.", write, ACL_WRITE, ("dc",), body=body),
             route("GET", with_id, f"Shows {one}.", partial(self.get, kind), ACL_READ, ("dc", *expanded, "index", "wait"),
-                  rights_if=(partial(_is_own_token, kind), NO_RIGHTS)),
+                  permissions_if=(partial(_is_own_token, kind), NO_PERMISSIONS)),
             route("PUT", with_id, f"Changes {one}.", write, ACL_WRITE, ("dc",), body=body),
             route("DELETE", with_id, f"Removes {one}.", partial(self.delete, kind), ACL_WRITE, ("dc",)),
             route("GET", f"/v1/acl/{several.replace(' ', '-')}", f"Lists the {several}.", partial(self.list, kind), ACL_READ,

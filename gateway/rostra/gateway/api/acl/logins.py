@@ -16,8 +16,8 @@ from rostra.common.model.access import OidcCallback
 from rostra.common.role_clients.access import AccessClient
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.records import acl_record
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.refusals import refused_as_in_consul
-from rostra.gateway.api.base.rights import NO_RIGHTS
 from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, Route
 from rostra.gateway.api.base.subject import Context
 from rostra.gateway.http.answer import Answer
@@ -66,11 +66,11 @@ class LoginEndpoints(AclSubject):
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
 
     def routes(self) -> Sequence[Route]:
-        oidc = partial(Route, rights=NO_RIGHTS, parameters=("dc",), answers=ANSWERS_JSON, refusals=OLD_SERVERS)
+        oidc = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), answers=ANSWERS_JSON, refusals=OLD_SERVERS)
         return [
-            Route("POST", "/v1/acl/login", "Exchanges credentials from another system for a token.", self.login, NO_RIGHTS, ("dc",),
+            Route("POST", "/v1/acl/login", "Exchanges credentials from another system for a token.", self.login, NO_PERMISSIONS, ("dc",),
                   body=LoginBody),
-            Route("POST", "/v1/acl/logout", "Deletes a token that was created by a login.", self.logout, NO_RIGHTS, ("dc",)),
+            Route("POST", "/v1/acl/logout", "Deletes a token that was created by a login.", self.logout, NO_PERMISSIONS, ("dc",)),
             oidc("GET", "/v1/acl/oidc/methods", "Lists the names of the auth methods that support browser login.", self.oidc_methods),
             oidc("POST", "/v1/acl/oidc/auth-url", "Returns the URL at which a user logs in.", self.auth_url, body=AuthUrlBody,
                  is_question=True),

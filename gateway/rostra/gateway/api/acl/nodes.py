@@ -11,7 +11,7 @@ from rostra.errors import BadRequest
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.records import LinkRecord, format_time
 from rostra.gateway.api.acl.requests import LinkBody
-from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE
+from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body

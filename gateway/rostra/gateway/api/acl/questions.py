@@ -15,7 +15,7 @@ from rostra.common.access.questions import Question, Verdict, check_number, pars
 from rostra.errors import BadRequest
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.logins import DECODING
-from rostra.gateway.api.base.rights import NO_RIGHTS, On, Right
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS, On, Right
 from rostra.gateway.api.base.route import Route, Table
 from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
@@ -83,7 +83,7 @@ class QuestionEndpoints(AclSubject):
     """The catalog answers the questions."""
 
     def routes(self, table: Table) -> Sequence[Route]:
-        route = partial(Route, rights=NO_RIGHTS, parameters=("dc",), is_question=True)
+        route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), is_question=True)
         return [
             route("POST", "/v1/internal/acl/authorize", "Checks the token's permissions.", self.authorize, body=QuestionBody, is_list=True),
             route("PUT", "/v1/acl/explain", "Explains what a token may do with a request.", partial(self.explain, table), body=ExplainBody),
@@ -107,29 +107,29 @@ class QuestionEndpoints(AclSubject):
     async def explain(self, table: Table, request: Request) -> Answer:
         """Explains what a token may do with a request. For the token of another one by its accessor ID, acl:read is needed."""
         wish = decode_body(request.body, ExplainBody, DECODING)
-        rights = rights_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
-        accessor_id, verdicts = await self._asked(request).explain([right.question for right in rights], wish.token)
-        decisions = [_decision(right, verdict) for right, verdict in zip(rights, verdicts, strict=True)]
-        allowed = is_permitted(rights, [verdict.allowed for verdict in verdicts])
+        permissions = permissions_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
+        accessor_id, verdicts = await self._asked(request).explain([right.question for right in permissions], wish.token)
+        decisions = [_decision(right, verdict) for right, verdict in zip(permissions, verdicts, strict=True)]
+        allowed = is_permitted(permissions, [verdict.allowed for verdict in verdicts])
         return self._json(request, ExplanationRecord(accessor_id, allowed, decisions))
 
 
-def rights_of(table: Table, method: str, target: str, node: str, names: Mapping[str, str]) -> Sequence[Asked]:
-    """The rights that a request with this method and path needs at the agent of ``node``. The path may have a query.
+def permissions_of(table: Table, method: str, target: str, node: str, names: Mapping[str, str]) -> Sequence[Asked]:
+    """The permissions that a request with this method and path needs at the agent of ``node``. The path may have a query.
 
-    ``names`` has names that are not in the path, by resource: ``{"service": "web"}``. With it, only the rights on these count. Without it,
-    rights on such names are needed on all of them. Raises 400 for an endpoint that does not exist."""
+    ``names`` has names that are not in the path, by resource: ``{"service": "web"}``. With it, only the permissions on these count. Without
+    it, permissions on such names are needed on all of them. Raises 400 for an endpoint that does not exist."""
     raw_path, _, query = target.encode(errors="replace").partition(b"?")
     path, parameters = decode_path(raw_path), Parameters(query.decode("latin-1"))
     route = table.route(method, path)
     if route is None:
         raise HttpError(400, f"Bad request: there is no endpoint {method} {path}")
     tail = path.removeprefix(route.prefix)
-    return list(_asked(route.rights_for(Request(tail=tail, parameters=parameters)), tail, node, names))
+    return list(_asked(route.permissions_for(Request(tail=tail, parameters=parameters)), tail, node, names))
 
 
-def _asked(rights: Sequence[Right], tail: str, node: str, names: Mapping[str, str]) -> Iterator[Asked]:
-    for right in rights:
+def _asked(permissions: Sequence[Right], tail: str, node: str, names: Mapping[str, str]) -> Iterator[Asked]:
+    for right in permissions:
         name, is_prefix = {On.PATH: (tail, False), On.BELOW: (tail, True), On.AGENT: (node, False)}.get(right.on, ("", True))
         if right.on is On.ELSEWHERE and names:
             if right.resource.value not in names:
@@ -138,10 +138,10 @@ def _asked(rights: Sequence[Right], tail: str, node: str, names: Mapping[str, st
         yield Asked(Question(right.resource, right.level, name, is_prefix and right.resource not in WHOLE), right)
 
 
-def is_permitted(rights: Sequence[Asked], allowed: Sequence[bool]) -> bool:
-    """Whether a request succeeds, if these of its rights are there."""
-    either = [is_there for asked, is_there in zip(rights, allowed, strict=True) if asked.right.either]
-    others = [is_there or asked.right.hides for asked, is_there in zip(rights, allowed, strict=True) if not asked.right.either]
+def is_permitted(permissions: Sequence[Asked], allowed: Sequence[bool]) -> bool:
+    """Whether a request succeeds, if these of its permissions are there."""
+    either = [is_there for asked, is_there in zip(permissions, allowed, strict=True) if asked.right.either]
+    others = [is_there or asked.right.hides for asked, is_there in zip(permissions, allowed, strict=True) if not asked.right.either]
     return all(others) and (any(either) or not either)
 
 

@@ -15,7 +15,7 @@ from rostra.errors import BadRequest, PermissionDenied
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.logins import DECODING
 from rostra.gateway.api.acl.records import acl_record
-from rostra.gateway.api.base.rights import ACL_READ
+from rostra.gateway.api.base.permissions import ACL_READ
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body

@@ -24,7 +24,7 @@ from rostra.common.telemetry.metrics import TEXT_FORMAT
 from rostra.errors import NotFound
 from rostra.gateway.api.agent.members import MemberRecord, member_record, own_record
 from rostra.gateway.api.agent.metrics import comes_from_prometheus, metrics_record
-from rostra.gateway.api.base.rights import AGENT_READ, AGENT_WRITE, OPERATOR_READ, OPERATOR_WRITE, SEE_NODES, WRITE, On, Right
+from rostra.gateway.api.base.permissions import AGENT_READ, AGENT_WRITE, OPERATOR_READ, OPERATOR_WRITE, SEE_NODES, WRITE, On, Right
 from rostra.gateway.api.base.route import JSON_TYPE, TEXT_TYPE, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.operator.coordinates import CoordinateRecord, coordinate_record

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from rostra.common.model.authorities import Authorities, Authority
-from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import JSON_TYPE, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import VARY, Answer, HttpError
@@ -35,7 +35,7 @@ class AuthorityEndpoints(Subject):
             return ()
         summary = "Lists the CA certificates that clients must trust. Only in a cluster that issues certificates."
         return [
-            Route("GET", path, summary, partial(self.roots, read), NO_RIGHTS, ("pem", "index", "wait"), rated=Rated.NEVER,
+            Route("GET", path, summary, partial(self.roots, read), NO_PERMISSIONS, ("pem", "index", "wait"), rated=Rated.NEVER,
                   answers=(JSON_TYPE, PEM_TYPE))
             for path in ("/v1/connect/ca/roots", "/v1/agent/connect/ca/roots")
         ]  # fmt: skip

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import LARGE_BODY, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer, HttpError
@@ -24,7 +24,7 @@ class DnsOverHttps(Subject):
     """The endpoint, by GET and POST. ``Cache-Control`` says how long the answer may be cached."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, rights=NO_RIGHTS, rated=Rated.NEVER, answers=(MEDIA_TYPE,))  # the agent's token for DNS decides
+        route = partial(Route, permissions=NO_PERMISSIONS, rated=Rated.NEVER, answers=(MEDIA_TYPE,))  # the agent's token for DNS decides
         return [
             route("GET", PATH, "Resolves a DNS query (RFC 8484).", self.get, parameters=("dns",), needs_one_of=("dns",),
                   refusals=LARGE_BODY),

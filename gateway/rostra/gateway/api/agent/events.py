@@ -17,7 +17,7 @@ from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.events import Event, encode_event
 from rostra.common.text.patterns import Pattern, PatternError, compile_pattern
 from rostra.errors import BadRequest, Unavailable
-from rostra.gateway.api.base.rights import READ, WRITE, On, Right
+from rostra.gateway.api.base.permissions import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, PAYLOAD_TYPE, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer, HttpError, filtered_if
@@ -85,8 +85,11 @@ class EventEndpoints(Subject):
                         while not (later := await _selected(await anext(arriving), patterns)):
                             pass
                         events = [*events, *later][-LISTED:]
-        headers = [(b"X-Consul-Index", b"%d" % index_of(events)), *([NEEDS_TOKEN] if _needs_token(request.rights.caller, name) else [])]
-        headers += filtered_if(may_hide(request.rights.caller, Resource.EVENT, name))
+        headers = [
+            (b"X-Consul-Index", b"%d" % index_of(events)),
+            *([NEEDS_TOKEN] if _needs_token(request.permissions.caller, name) else []),
+        ]
+        headers += filtered_if(may_hide(request.permissions.caller, Resource.EVENT, name))
         return self._json(request, [_record(event) for event in events], headers)
 
 

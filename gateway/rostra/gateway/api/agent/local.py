@@ -19,7 +19,7 @@ from rostra.common.filters import CHECK, SERVICE, compile_filter
 from rostra.common.loop.time_slices import CHECK_EVERY, begin_request
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Service
 from rostra.errors import NO_TTL, Conflict, NotFound, NoTtl
-from rostra.gateway.api.base.rights import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
+from rostra.gateway.api.base.permissions import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.payloads import AgentCheckBody, AgentServiceBody, TtlBody
@@ -92,7 +92,7 @@ class LocalEndpoints(Subject):
     def _routes(self) -> Sequence[Route]:
         route = partial(Route, checks=DEFAULT_PLACE, rated=Rated.NEVER)
         health = partial(route, parameters=("format",), verdicts=HEALTH_VERDICTS)
-        check = partial(route, rights=(WRITE_NODE, WRITE_SERVICE))  # for a check of the node, or of a service
+        check = partial(route, permissions=(WRITE_NODE, WRITE_SERVICE))  # for a check of the node, or of a service
         heartbeat = partial(check, refusals=UNKNOWN_NAME)
         read_service = (Right(Resource.SERVICE, READ, On.ELSEWHERE),)
         return [
@@ -126,7 +126,7 @@ class LocalEndpoints(Subject):
         wanted = compile_filter(text, SERVICE) if text else None
         services = await self._backends.agent.list_services()
         shown = (agent_service_record(service, self._settings.datacenter) for service in services if wanted is None or wanted(service))
-        hides = may_hide(request.rights.caller, Resource.SERVICE)
+        hides = may_hide(request.permissions.caller, Resource.SERVICE)
         return await self._by_id(request, ((record.id, record) for record in shown), hides=hides)
 
     async def checks(self, request: Request) -> Answer:
@@ -134,13 +134,13 @@ class LocalEndpoints(Subject):
         wanted = compile_filter(text, CHECK) if text else None
         checks = await self._backends.agent.list_checks()
         shown = (agent_check_record(check) for check in checks if wanted is None or wanted(check))
-        hides = may_hide_instances(request.rights.caller, node=self._settings.node_name)
+        hides = may_hide_instances(request.permissions.caller, node=self._settings.node_name)
         return await self._by_id(request, ((record.check_id, record) for record in shown), hides=hides)
 
     async def refused(self, request: Request) -> Answer:
         service = request.parameters.get("service")
         entries = await self._backends.agent.list_refused(service)
-        hides = may_hide_instances(request.rights.caller, node=self._settings.node_name, service=service)
+        hides = may_hide_instances(request.permissions.caller, node=self._settings.node_name, service=service)
         return self._json(request, [RefusedRecord(**msgspec.structs.asdict(entry)) for entry in entries], filtered_if(hides))
 
     async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> Answer:

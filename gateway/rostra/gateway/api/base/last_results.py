@@ -21,7 +21,7 @@ from rostra.errors import Busy, NotServed, RostraError, Timeout, Unavailable
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.http.answer import Header
 from rostra.gateway.http.request import Request
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 
 MAX_BYTES: Final = 16 << 20
 ENTRY_BYTES: Final = 1024
@@ -47,7 +47,7 @@ class Rendered(Struct, frozen=True):
 class _Kept(Struct, frozen=True):
     result: Rendered
     received_at: float
-    rights: Rights
+    permissions: TokenPermissions
     """Those of the token at that time. A change replaces this object."""
     size: int
 
@@ -79,7 +79,7 @@ class LastResults:
             if not isinstance(error, Busy):
                 self._drop(key)
             raise
-        self._keep(key, result, request.rights)
+        self._keep(key, result, request.permissions)
         return result
 
     def _patience_s(self, key: tuple[str, ...], request: Request) -> Iterator[float]:
@@ -99,7 +99,7 @@ class LastResults:
 
     def _last(self, key: tuple[str, ...], request: Request) -> Rendered | None:
         kept = self._kept.get(key)
-        if kept is None or kept.rights is not request.rights:
+        if kept is None or kept.permissions is not request.permissions:
             return None
         age_ms = kept.result.contact.last_contact_ms + round((asyncio.get_running_loop().time() - kept.received_at) * 1000)
         if age_ms >= _accepted_age_s(request) * 1000:
@@ -107,12 +107,12 @@ class LastResults:
         self._kept.move_to_end(key)
         return replace(kept.result, contact=Contact(known_leader=False, last_contact_ms=age_ms))
 
-    def _keep(self, key: tuple[str, ...], result: Rendered, rights: Rights) -> None:
+    def _keep(self, key: tuple[str, ...], result: Rendered, permissions: TokenPermissions) -> None:
         self._drop(key)
         size = ENTRY_BYTES + len(result.body) + sum(len(each.encode()) for each in key)
         if size > MAX_BYTES:
             return
-        self._kept[key] = _Kept(result, asyncio.get_running_loop().time(), rights, size)
+        self._kept[key] = _Kept(result, asyncio.get_running_loop().time(), permissions, size)
         self._size += size
         while self._size > MAX_BYTES:
             self._drop(next(iter(self._kept)))

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from rostra.common.first_use import first_use
 from rostra.common.listener.rates import Operation
 from rostra.common.model.topics import TopicKind
-from rostra.gateway.api.base.rights import Right
+from rostra.gateway.api.base.permissions import Right
 from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.request import Parameters, Request, check_namespace, check_partition
@@ -63,12 +63,12 @@ class Route(Struct, frozen=True):
     path: str
     summary: str
     handle: Handler
-    rights: Sequence[Right]
+    permissions: Sequence[Right]
     """What the token of a request needs. There is no default, so that no route is open by mistake."""
     parameters: Sequence[str] = ()
     read: PrepareRead | None = None
-    rights_if: tuple[Callable[[Request], bool], Sequence[Right]] | None = None
-    """A condition, and the rights that a request needs instead if it meets it."""
+    permissions_if: tuple[Callable[[Request], bool], Sequence[Right]] | None = None
+    """A condition, and the permissions that a request needs instead if it meets it."""
     checks: Sequence[Check] = ()
     """They refuse invalid parameters before ``handle`` or ``read`` gets the request."""
     rated: Rated = Rated.ALWAYS
@@ -85,7 +85,7 @@ class Route(Struct, frozen=True):
     is_trivial: bool = False
     """Its handler costs less than waiting for a time slice, whatever the size of the cluster."""
     answers_unchecked: bool = False
-    """If no server can check the token, the request goes on with the rights ``UNCHECKED``. The handler must then read no views."""
+    """If no server can check the token, the request goes on with the permissions ``UNCHECKED``. The handler must then read no views."""
 
     body: type[Struct] | None = None
     is_list: bool = False
@@ -109,8 +109,8 @@ class Route(Struct, frozen=True):
     takes_pretty: bool = True
     """False for JSON with a fixed layout."""
 
-    def rights_for(self, request: Request) -> Sequence[Right]:
-        return self.rights_if[1] if self.rights_if is not None and self.rights_if[0](request) else self.rights
+    def permissions_for(self, request: Request) -> Sequence[Right]:
+        return self.permissions_if[1] if self.permissions_if is not None and self.permissions_if[0](request) else self.permissions
 
     def operation(self, query: bytes) -> Operation | None:
         """What a request with this query counts as for the rate limits; None if it does not count."""

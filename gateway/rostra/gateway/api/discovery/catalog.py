@@ -17,8 +17,8 @@ from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, TopicKind
 from rostra.errors import BadRequest, NoPath, RostraError
+from rostra.gateway.api.base.permissions import SEE_NODES, SEE_SERVICES, On, Right
 from rostra.gateway.api.base.remote_datacenters import no_path
-from rostra.gateway.api.base.rights import SEE_NODES, SEE_SERVICES, On, Right
 from rostra.gateway.api.base.route import DEFAULT_PLACE, Check, Rated, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery import lookups
@@ -93,14 +93,14 @@ class CatalogRoutes(Subject):
         path: str,
         summary: str,
         prepare: Callable[[CatalogReads, Request], Read],
-        rights: Sequence[Right],
+        permissions: Sequence[Right],
         parameters: Sequence[str] = (),
         checks: Sequence[Check] = DEFAULT_PLACE,
     ) -> Route:
         """The route of a read that views answer. ``prepare`` is the endpoint."""
         handle, read = partial(self.handle, prepare), partial(self.read, prepare)
         rated = Rated.UNLESS_CACHED if "cached" in parameters else Rated.ALWAYS
-        return Route("GET", path, summary, handle, rights, (*READ_PARAMETERS, *parameters), read, checks=checks, rated=rated)
+        return Route("GET", path, summary, handle, permissions, (*READ_PARAMETERS, *parameters), read, checks=checks, rated=rated)
 
     def read(self, prepare: Callable[[CatalogReads, Request], Read | None], request: Request) -> Read | None:
         """The read that ``prepare`` returns for this datacenter; None if the request names another one."""
@@ -123,10 +123,10 @@ class CatalogRoutes(Subject):
         return await self._reach(datacenter)[1].services(await self._limited(request, datacenter))
 
     async def _limited(self, request: Request, datacenter: str) -> Request:
-        """The request with the rights that its token has in another datacenter."""
-        if request.rights is EVERYBODY:
+        """The request with the permissions that its token has in another datacenter."""
+        if request.permissions is EVERYBODY:
             return request
-        return request.acting(request.secret, await self._backends.datacenters.reach(datacenter).callers.rights(request.secret))
+        return request.acting(request.secret, await self._backends.datacenters.reach(datacenter).callers.permissions(request.secret))
 
     def _reach(self, datacenter: str) -> tuple[Reads, CatalogReads]:
         try:
@@ -163,9 +163,9 @@ class CatalogReads:
         if whole is not None:
             return await self._reads.answer(whole)
         match = compile_filter(text, self._schemas.catalog_service) if text else None
-        listed = request.rights.see((SERVICES_WITH_INSTANCES,))
+        listed = request.permissions.see((SERVICES_WITH_INSTANCES,))
         if self._reads.first_reads.may_skip_view(listed[0]) and (meta or not understands(text, SUMMARY)):
-            names_read = self._reads.prepare(lookups.services(), options, rights=request.rights)
+            names_read = self._reads.prepare(lookups.services(), options, permissions=request.permissions)
             if answer := await self._reads.first_answer(self._read_by_catalog(request), names_read):
                 return answer
         consistency = Consistency.STALE if options.cached else options.consistency
@@ -265,8 +265,8 @@ class CatalogReads:
             cacheable=cacheable,
             near=near,
             gzip=gzip,
-            rights=request.rights,
-            limited=limited_topics(request.rights.caller, lookup.topics, request.tail) if lookup.present else (),
+            permissions=request.permissions,
+            limited=limited_topics(request.permissions.caller, lookup.topics, request.tail) if lookup.present else (),
         )
 
 

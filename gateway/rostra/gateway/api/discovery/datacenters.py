@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from rostra.common.model.consistency import Contact
 from rostra.gateway.api.base.last_results import LastResults, Rendered
-from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.http.answer import Answer
@@ -27,7 +27,7 @@ class DatacenterReads(Subject):
 
     def routes(self) -> Sequence[Route]:
         return [
-            Route("GET", "/v1/catalog/datacenters", "Lists the datacenters.", self.datacenters, NO_RIGHTS, ("cached",),
+            Route("GET", "/v1/catalog/datacenters", "Lists the datacenters.", self.datacenters, NO_PERMISSIONS, ("cached",),
                   checks=(check_read_parameters,)),
         ]  # fmt: skip
 

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.catalog import ReadOptions, Result
+from rostra.gateway.api.base.permissions import OPERATOR_READ, SEE_NODES, SEE_SERVICES
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
-from rostra.gateway.api.base.rights import OPERATOR_READ, SEE_NODES, SEE_SERVICES
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import FILTERED, Answer, Header

@@ -11,7 +11,7 @@ from rostra.common.model.catalog import Deregistration, Registration
 from rostra.common.model.changes import Command
 from rostra.common.telemetry.dns_names import warn_about_dns_names
 from rostra.errors import RostraError
-from rostra.gateway.api.base.rights import WRITE_NODE, WRITE_SERVICE
+from rostra.gateway.api.base.permissions import WRITE_NODE, WRITE_SERVICE
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.payloads import DeregisterBody, RegisterBody
@@ -31,7 +31,7 @@ class CatalogWrites(Subject):
         register, deregister = self._command(_registration, self._registered), self._command(_deregistration, self._written)
         either = (replace(WRITE_NODE, either=True), replace(WRITE_SERVICE, either=True))
         return [
-            # The rights are needed for the node if it is new or changed, and for each service in the body.
+            # The permissions are needed for the node if it is new or changed, and for each service in the body.
             route("PUT", "/v1/catalog/register", "Registers a node, a service or checks.", register.handle, (WRITE_NODE, WRITE_SERVICE),
                   body=RegisterBody),
             route("PUT", "/v1/catalog/deregister", "Removes a node, a service or a check.", deregister.handle, either,

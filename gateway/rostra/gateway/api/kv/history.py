@@ -13,7 +13,7 @@ from rostra.common.model.authors import AuthorKind
 from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time, parse_time
-from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
+from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import FILTERED, Answer, HttpError
@@ -42,7 +42,7 @@ class HistoryEndpoints(Subject):
         return [
             route("GET", f"{KEYS}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,
                   (Right(Resource.KEY, READ, On.PATH),), (*reads, "recurse", *_DESCRIPTIONS), descriptions=_DESCRIPTIONS,
-                  rights_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
+                  permissions_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
                   refusals={**OLD_SERVERS, 409: "The history does not cover the requested index or time."}),
             route("DELETE", f"{KEYS}{{key}}", "Deletes all versions of a key except the latest.",
                   partial(self.change, keys_pb2.HISTORY_VERB_PURGE, KEYS), (Right(Resource.KEY, WRITE, On.PATH),), ("dc",)),
@@ -79,7 +79,7 @@ class HistoryEndpoints(Subject):
         page = await _answer(self._backends.keys.of(self._other(request)).versions(asked, self._options(request).consistency))
         versions = [_version(each, asked.without_values) for each in page.versions]
         body = {**_prefix(page.prefix, page), "Enabled": page.HasField("prefix"), "Next": page.next, "Versions": versions}
-        hides = asked.with_prefix and may_hide_keys(request.rights.caller, asked.key)
+        hides = asked.with_prefix and may_hide_keys(request.permissions.caller, asked.key)
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % page.meta.index), *([FILTERED] if hides else [])])
 
     async def prefixes(self, request: Request) -> Answer:

@@ -42,8 +42,8 @@ async def list_keys(keys: KeyValueClient, request: Request, consistency: Consist
         after=parameters.get("start-after").encode(),
         limit=_limit(parameters),
     )
-    headers = (*filtered_if(may_hide_keys(request.rights.caller, prefix)), *contact_headers(max(1, found.index), found.contact))
-    if needs_token_below(request.rights.caller, prefix):
+    headers = (*filtered_if(may_hide_keys(request.permissions.caller, prefix)), *contact_headers(max(1, found.index), found.contact))
+    if needs_token_below(request.permissions.caller, prefix):
         headers = (NEEDS_TOKEN, *headers)
     pieces = _pieces(found.parts, time_slice, names_only=names_only)
     nothing: list[bytes] = []

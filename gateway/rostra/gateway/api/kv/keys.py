@@ -14,7 +14,7 @@ from rostra.common.access.levels import Resource
 from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyOperation
 from rostra.errors import BadRequest, Conflict, PermissionDenied
-from rostra.gateway.api.base.rights import READ, WRITE, On, Right
+from rostra.gateway.api.base.permissions import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, JSON_TYPE, PAYLOAD_TYPE, TEXT_TYPE, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery.catalog import CatalogRoutes
@@ -46,13 +46,13 @@ class KeyEndpoints(Subject):
         return [
             route("GET", "/v1/kv/{key}", "Shows a key, or all keys with a prefix.", self.get, (Right(Resource.KEY, READ, On.PATH),),
                   (*READ_PARAMETERS, "raw", "recurse", "keys", "separator", "start-after", "limit"), self.read,
-                  rights_if=(lambda request: is_list(request.parameters), (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
+                  permissions_if=(lambda request: is_list(request.parameters), (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
                   answers=(JSON_TYPE, TEXT_TYPE), read_view=partial(self._catalog.read, watched.keys)),
             write("PUT", "/v1/kv/{key}", "Writes a key. The body is the value.", put.handle, write_key,
                   ("dc", "flags", "cas", "acquire", "release"), body_type=PAYLOAD_TYPE,
                   body_limit=lambda limits: BodyLimit(limits.value_bytes, "kv_max_value_size")),
             write("DELETE", "/v1/kv/{key}", "Removes a key, or all keys with a prefix.", delete.handle, write_key, ("dc", "recurse", "cas"),
-                  rights_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, WRITE, On.BELOW),))),
+                  permissions_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, WRITE, On.BELOW),))),
         ]  # fmt: skip
 
     def read(self, request: Request) -> KeyForm | Read | None:

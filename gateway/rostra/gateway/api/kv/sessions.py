@@ -8,8 +8,8 @@ from functools import partial
 from rostra.common.access.levels import Resource
 from rostra.common.model.virtual_nodes import VIRTUAL_PREFIX
 from rostra.errors import NotFound
+from rostra.gateway.api.base.permissions import READ, SEE_SESSIONS, WRITE, On, Right
 from rostra.gateway.api.base.refusals import refused_as_in_consul
-from rostra.gateway.api.base.rights import READ, SEE_SESSIONS, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.catalog import CatalogRoutes
@@ -25,7 +25,7 @@ class SessionEndpoints(Subject):
     """A refused write changes nothing."""
 
     def routes(self, catalog: CatalogRoutes) -> Sequence[Route]:
-        write = partial(Route, rights=(Right(Resource.SESSION, WRITE, On.ELSEWHERE),), parameters=("dc",),
+        write = partial(Route, permissions=(Right(Resource.SESSION, WRITE, On.ELSEWHERE),), parameters=("dc",),
                         checks=(*DEFAULT_PLACE, check_read_parameters), answers=ANSWERS_JSON)  # fmt: skip
         of_node = Right(Resource.SESSION, READ, On.PATH, hides=True)
         return [

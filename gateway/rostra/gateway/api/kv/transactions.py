@@ -16,7 +16,7 @@ from rostra.common.model.consistency import Contact
 from rostra.common.model.key_rules import find_errors
 from rostra.common.model.keys import KeyValue, OperationError, TransactionResult
 from rostra.errors import BadRequest
-from rostra.gateway.api.base.rights import WRITE, WRITE_NODE, WRITE_SERVICE, On, Right
+from rostra.gateway.api.base.permissions import WRITE, WRITE_NODE, WRITE_SERVICE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.records import check_record, node_record, service_record
@@ -38,9 +38,10 @@ class TransactionEndpoint(Subject):
     """The answer has one of two forms: a transaction that only reads also says how fresh it is."""
 
     def routes(self) -> Sequence[Route]:
-        rights = (Right(Resource.KEY, WRITE, On.ELSEWHERE), WRITE_NODE, WRITE_SERVICE)  # for each write; what may not be read is left out
+        # for each write; what may not be read is left out
+        permissions = (Right(Resource.KEY, WRITE, On.ELSEWHERE), WRITE_NODE, WRITE_SERVICE)
         return [
-            Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, rights, ("dc", "stale", "consistent"),
+            Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, permissions, ("dc", "stale", "consistent"),
                   body=OperationBody, is_list=True, body_limit=lambda limits: BodyLimit(limits.transaction_bytes, "txn_max_req_len"),
                   answers=ANSWERS_JSON, verdicts={409: "An operation failed, and nothing was changed."}),
         ]  # fmt: skip
@@ -50,7 +51,7 @@ class TransactionEndpoint(Subject):
         transaction, errors, only_reads = parse_transaction(request.body)
         if (errors := errors or find_errors(transaction)) or not transaction.operations:
             return self._answer(request, [], errors, datacenter, only_reads=only_reads)
-        hidden = filtered_if(may_hide_results(request.rights.caller, transaction))
+        hidden = filtered_if(may_hide_results(request.permissions.caller, transaction))
         if only_reads:
             return await self._read(request, self._backends.keys.of(datacenter).read(transaction, options.consistency), datacenter, hidden)
         try:

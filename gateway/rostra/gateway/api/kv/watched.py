@@ -41,7 +41,7 @@ def keys(catalog: CatalogReads, request: Request) -> Read:
         raise HttpError(400, 'Neither "limit" nor "start-after" can be used with "index"')
     lookup, clean = _key_lookup(request), with_clean_key(request)
     if not is_list(parameters):  # the views would show a hidden key as a missing one
-        caller = request.rights.caller
+        caller = request.permissions.caller
         if clean is None or not caller.allows(Resource.KEY, Level.READ, rule_name(key_of(clean))):
             caller.require(Resource.KEY, Level.READ, rule_name(key_of(request)))
     if clean:

@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer
 from rostra.common.text.durations import format_duration, parse_duration
 from rostra.errors import Conflict
-from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE
+from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer, HttpError
@@ -104,7 +104,7 @@ class AutopilotEndpoints(Subject):
 
     def routes(self) -> Sequence[Route]:
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/autopilot"
-        read = partial(route, rights=OPERATOR_READ, parameters=("dc",), checks=(check_read_parameters,))
+        read = partial(route, permissions=OPERATOR_READ, parameters=("dc",), checks=(check_read_parameters,))
         return [
             read("GET", f"{path}/configuration", "Shows the autopilot configuration.", self.configuration),
             route("PUT", f"{path}/configuration", "Changes the autopilot configuration.", self.set_configuration, OPERATOR_WRITE,

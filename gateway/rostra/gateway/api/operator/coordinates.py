@@ -24,8 +24,8 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.role_clients.gossip import WAN
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import BadRequest, NoPath
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS, READ, SEE_NODES, WRITE_NODE, On, Right
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
-from rostra.gateway.api.base.rights import NO_RIGHTS, READ, SEE_NODES, WRITE_NODE, On, Right
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import MAX_SCOPES, Changes, NodeCoordinates
@@ -103,7 +103,7 @@ class CoordinateEndpoints(Subject):
         read = partial(Route, parameters=("dc", "segment", "index", "wait"), checks=(check_read_parameters, check_partition))
         return [
             Route("GET", "/v1/coordinate/datacenters", "Lists the network coordinates of the servers of all datacenters.", self.datacenters,
-                  NO_RIGHTS),
+                  NO_PERMISSIONS),
             read("GET", "/v1/coordinate/nodes", "Lists the network coordinates of the nodes.", self.nodes, (SEE_NODES,)),
             read("GET", "/v1/coordinate/node/{node}", "Shows the network coordinate of a node.", self.node,
                  (Right(Resource.NODE, READ, On.PATH),), refusals=UNKNOWN_NAME),
@@ -132,7 +132,7 @@ class CoordinateEndpoints(Subject):
         index, found = await self._found(request, None)
         visible = await self._visible(request, found)
         # The servers of another datacenter have left out the hidden nodes already.
-        hides = request.rights.caller.hides_any(Resource.NODE) if self._other(request) else len(visible) < len(found)
+        hides = request.permissions.caller.hides_any(Resource.NODE) if self._other(request) else len(visible) < len(found)
         return self._answer(request, index, visible, *filtered_if(hides))
 
     async def node(self, request: Request) -> Answer:

@@ -19,8 +19,8 @@ from rostra.common.access.operations import GossipOperation
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
 from rostra.errors import PermissionDenied, RostraError, UnknownToken, Unsupported
+from rostra.gateway.api.base.permissions import READ, WRITE, Right
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
-from rostra.gateway.api.base.rights import READ, WRITE, Right
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, Answer, HttpError
@@ -63,7 +63,7 @@ class KeyringEndpoints(Subject):
 
     def routes(self) -> Sequence[Route]:
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/keyring"
-        change = partial(route, rights=(Right(Resource.KEYRING, WRITE),), parameters=("relay-factor",), body=KeyBody)
+        change = partial(route, permissions=(Right(Resource.KEYRING, WRITE),), parameters=("relay-factor",), body=KeyBody)
         return [
             route("GET", path, "Lists the gossip keys.", self.list_keys, (Right(Resource.KEYRING, READ),), ("relay-factor", "local-only")),
             change("POST", path, "Installs a gossip key.", partial(self.change, KeyAction.INSTALL)),

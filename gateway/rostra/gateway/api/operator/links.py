@@ -11,7 +11,7 @@ from rostra.common.role_clients.links import LinkClient, LinkSummary
 from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, Unsupported
 from rostra.gateway.api.acl.records import format_time
-from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE
+from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer

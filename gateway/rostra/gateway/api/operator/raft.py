@@ -10,7 +10,7 @@ from msgspec import Struct, field
 
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.errors import BadRequest
-from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE
+from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, Answer, HttpError

@@ -15,7 +15,7 @@ from rostra.common.model.servers import is_server
 from rostra.common.role_clients.secrets import Follower, SavingServer, SecretKind, SecretsStatus
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time
-from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE, READ, WRITE, Right
+from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, READ, WRITE, Right
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer
@@ -94,8 +94,8 @@ class SecretsRecord(Struct, rename="pascal"):
 
 
 class HolderRecord(Struct, rename="pascal"):
-    """What can get a new secret. ``kind`` is server, client, invitation, token or auth method; or rights, for the anonymous token and that
-    of a node. ``index`` is that of the admission or last change. ``changes_left``: the changes of the CA that an invitation survives.
+    """What can get a new secret. ``kind`` is server, client, invitation, token or auth method; or permissions, for the anonymous token and
+    that of a node. ``index`` is that of the admission or last change. ``changes_left``: the changes of the CA that an invitation survives.
     ``edge``: the client is a replica or a link, or the invitation admits only replicas. ``link``: the client is an inbound link."""
 
     kind: str
@@ -110,7 +110,7 @@ class HolderRecord(Struct, rename="pascal"):
 
 class HoldersRecord(Struct, rename="pascal"):
     """``write_indexes`` are those of the last two writes that may have granted a right, and ``token_index`` that of the caller's token.
-    ``open``: a token without rights may read the gossip key."""
+    ``open``: a token without permissions may read the gossip key."""
 
     holders: Sequence[HolderRecord]
     write_indexes: Sequence[int]

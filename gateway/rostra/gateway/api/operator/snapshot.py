@@ -15,7 +15,7 @@ import msgspec
 from rostra.common.backup.records import REVIVABLE, Restored, RestoreProgress
 from rostra.common.model.catalog import Revived
 from rostra.errors import RostraError
-from rostra.gateway.api.base.rights import ACL_WRITE
+from rostra.gateway.api.base.permissions import ACL_WRITE
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, VARY, Answer, Header, HttpError, StreamedAnswer, json_answer
@@ -34,7 +34,7 @@ class SnapshotEndpoints(Subject):
     """Saving needs acl:write too, because a snapshot has the secrets of all tokens."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, rights=ACL_WRITE, rated=Rated.OPERATOR)
+        route = partial(Route, permissions=ACL_WRITE, rated=Rated.OPERATOR)
         return [
             route("GET", "/v1/snapshot", "Saves a snapshot of the catalog.", self.save,
                   parameters=("dc", "stale", "consistent", "format", "seal"), answers=(FILE_TYPE, SEALED_TYPE)),

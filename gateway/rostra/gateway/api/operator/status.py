@@ -8,7 +8,7 @@ from functools import partial
 from rostra.common.model.catalog import CONSUL_SERVICE
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer
@@ -19,7 +19,7 @@ class StatusReads(Subject):
     """The addresses of the servers."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, rights=NO_RIGHTS, parameters=("dc",), checks=(check_read_parameters,), rated=Rated.OPERATOR)
+        route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), checks=(check_read_parameters,), rated=Rated.OPERATOR)
         return [
             route(
                 "GET", "/v1/status/leader", "Returns the Raft leader.", self.leader, is_trivial=True, version=self._backends.leader_version

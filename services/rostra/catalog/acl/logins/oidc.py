@@ -129,7 +129,7 @@ class OidcVerifier:
 
     async def _with_user_info(self, claims: Claims, access_token: str, deadline: float) -> Claims:
         """Adds the claims of UserInfo (section 5.3), if some are needed. After a refusal they are unreadable, because an absent claim
-        matches ``not in``. An outage ends a login that lacks mapped claims, because its token could lack rights for hours."""
+        matches ``not in``. An outage ends a login that lacks mapped claims, because its token could lack permissions for hours."""
         own = {name: value for name, value in claims.items() if value is not None}
         lacking = lacking_claims(own, self._settings.id_tokens)
         if not lacking and ("email" not in own or "email_verified" in own):

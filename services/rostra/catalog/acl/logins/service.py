@@ -114,7 +114,7 @@ class Logins:
         async for rule in in_slices(rules):
             try:
                 binder.add(rule)
-            except BadRequest as error:  # another version has accepted it; rules only add rights, so the others still count
+            except BadRequest as error:  # another version has accepted it; rules only add permissions, so the others still count
                 log.warning("binding rule ignored: its selector is invalid", extra={"rule": rule.id, "error": str(error)})
         if self._method(method.name).config != method.config:
             raise Unavailable("the auth method has changed during the login: try again")

@@ -48,7 +48,7 @@ def test_no_name_is_computed_from_a_claim_that_cannot_be_read() -> None:
             bound((kind, "ops${value.user}"), identity=identity)
 
 
-def test_a_login_without_rights_or_with_an_impossible_name_is_refused() -> None:
+def test_a_login_without_permissions_or_with_an_impossible_name_is_refused() -> None:
     with pytest.raises(PermissionDenied, match=r"^Permission denied$"):
         bound(("role", "absent"), ("later", "x"))
     with pytest.raises(PermissionDenied, match='computed "service" bind name for bind target is invalid: "svc-a b"'):

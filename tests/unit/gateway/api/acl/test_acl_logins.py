@@ -138,7 +138,7 @@ async def test_templated_policies_are_shown_to_those_who_may_read(guarded: World
     assert unknown[0] == 500
 
 
-async def test_a_login_gets_a_name_and_built_in_rights(guarded: World) -> None:
+async def test_a_login_gets_a_name_and_built_in_permissions(guarded: World) -> None:
     config = {**CONFIG, "ClaimMappings": [{"user": "user"}, {"team": "team"}]}
     method = {**METHOD, "Config": config, "TokenNameFormat": "${auth_method_type}-${auth_method_name}-${value.team}"}
     assert (

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from rostra.errors import NoPath, NoServers
 from rostra.gateway.role import GatewayRole
-from rostra.views.access.callers import UncheckedRights
+from rostra.views.access.callers import UncheckedPermissions
 from tests.support.virtual_time import skip, stopped_clock
 from tests.support.waiting import until
 
@@ -29,7 +29,7 @@ class Outage:
     def __init__(self) -> None:
         self.world = World()
         self.reason = ""
-        self.rights: dict[str, UncheckedRights] = {}
+        self.permissions: dict[str, UncheckedPermissions] = {}
 
     is_on = False
     changes = 0
@@ -37,11 +37,11 @@ class Outage:
     def listen(self, listener: object) -> None:
         pass
 
-    def rights_now(self, secret: str) -> UncheckedRights:
-        return self.rights.setdefault(secret, UncheckedRights(secret))
+    def permissions_now(self, secret: str) -> UncheckedPermissions:
+        return self.permissions.setdefault(secret, UncheckedPermissions(secret))
 
     async def while_current(self, secret: str, work: Any) -> Any:
-        return await work(self.rights_now(secret))
+        return await work(self.permissions_now(secret))
 
     @contextmanager
     def failing(self, effect: Any = NoServers) -> Any:
@@ -82,7 +82,7 @@ async def test_the_last_result_is_returned_with_its_age_if_the_request_accepts_t
     assert (await world.get(target)).headers["age"] == "0"
 
 
-async def test_a_result_is_only_for_the_same_request_token_and_rights(outage: Outage) -> None:
+async def test_a_result_is_only_for_the_same_request_token_and_permissions(outage: Outage) -> None:
     world, token = outage.world, {"X-Consul-Token": "a"}
     await world.get(QUERY, token)
     with outage.failing():
@@ -94,7 +94,7 @@ async def test_a_result_is_only_for_the_same_request_token_and_rights(outage: Ou
             (QUERY.replace("/q/", "/r/"), token),
         ]:
             assert (await world.get(target, headers)).status == 500
-        outage.rights.clear()
+        outage.permissions.clear()
         assert (await world.get(QUERY, token)).status == 500
 
 

@@ -6,7 +6,7 @@ import pytest
 from rostra.common.access import Level, Resource
 from rostra.common.access.questions import Question
 from rostra.common.listener.rates import Operation
-from rostra.gateway.api.acl.questions import is_permitted, rights_of
+from rostra.gateway.api.acl.questions import is_permitted, permissions_of
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.request import Parameters, Request, check_namespace
@@ -17,10 +17,10 @@ TABLE, _ = build_table(MagicMock(), GatewaySettings())
 
 
 def questions(method: str, path: str, **names: str) -> list[Any]:
-    return [asked.question for asked in rights_of(TABLE, method, path, "n1", names)]
+    return [asked.question for asked in permissions_of(TABLE, method, path, "n1", names)]
 
 
-def test_a_route_without_rights_cannot_be_made():
+def test_a_route_without_permissions_cannot_be_made():
     with pytest.raises(TypeError, match="rights"):
         Route("GET", "/v1/new", "Shows something.", MagicMock())
 
@@ -74,8 +74,8 @@ def test_a_recursive_deletion_needs_the_right_on_every_name():
 
 
 def test_a_read_of_several_entries_hides_those_without_the_right():
-    assert [asked.right.hides for asked in rights_of(TABLE, "GET", "/v1/kv/app/?keys", "n1", {})] == [True]
-    assert [asked.right.hides for asked in rights_of(TABLE, "GET", "/v1/kv/app/", "n1", {})] == [False]
+    assert [asked.right.hides for asked in permissions_of(TABLE, "GET", "/v1/kv/app/?keys", "n1", {})] == [True]
+    assert [asked.right.hides for asked in permissions_of(TABLE, "GET", "/v1/kv/app/", "n1", {})] == [False]
 
 
 def test_names_that_are_not_in_the_path_can_be_given():
@@ -85,11 +85,11 @@ def test_names_that_are_not_in_the_path_can_be_given():
 
 
 def test_a_service_may_be_removed_with_the_right_on_its_node_or_on_itself():
-    removal = rights_of(TABLE, "PUT", "/v1/catalog/deregister", "n1", {"node": "n2", "service": "web"})
+    removal = permissions_of(TABLE, "PUT", "/v1/catalog/deregister", "n1", {"node": "n2", "service": "web"})
     assert [is_permitted(removal, allowed) for allowed in ([False, False], [True, False], [False, True])] == [False, True, True]
-    registration = rights_of(TABLE, "PUT", "/v1/catalog/register", "n1", {"node": "n2", "service": "web"})
+    registration = permissions_of(TABLE, "PUT", "/v1/catalog/register", "n1", {"node": "n2", "service": "web"})
     assert not is_permitted(registration, [False, True])
-    assert is_permitted(rights_of(TABLE, "GET", "/v1/catalog/nodes", "n1", {}), [False])
+    assert is_permitted(permissions_of(TABLE, "GET", "/v1/catalog/nodes", "n1", {}), [False])
 
 
 @pytest.mark.parametrize(("method", "path"), [("PUT", "/v1/agent/self"), ("GET", "/v1/catalog/nodes/x"), ("GET", ""), ("GET", "/v2/x")])

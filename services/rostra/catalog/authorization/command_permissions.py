@@ -1,4 +1,4 @@
-"""The rights that a client needs to propose a command (https://developer.hashicorp.com/consul/docs/reference/acl/rule). Pure.
+"""The permissions that a client needs to propose a command (https://developer.hashicorp.com/consul/docs/reference/acl/rule). Pure.
 
 A command also needs the right on the record that it replaces. That record can have another name: the store ignores case and finds nodes and
 services by ID, but policies compare names exactly. Without this, a client that may write "DB" could change "db".
@@ -58,17 +58,17 @@ def check_command(command: Command, caller: Caller, store: Store, *, is_repeated
     what the caller may not see is allowed: leave that out of its result."""
     if caller.may_write_all and type(command) not in _INTERNAL:
         return True
-    rights = _Rights(caller, store, is_repeated)
-    rights.check(command)
-    return rights.was_asked
+    permissions = _CommandCheck(caller, store, is_repeated)
+    permissions.check(command)
+    return permissions.was_asked
 
 
 def find_refusals(transaction: Transaction, caller: Caller, store: Store, *, is_repeated: bool = False) -> tuple[OperationError, ...]:
     """The operations that the caller may not do. The transaction must not be proposed if there is one."""
-    return () if caller.may_write_all else tuple(_Rights(caller, store, is_repeated).refusals(transaction))
+    return () if caller.may_write_all else tuple(_CommandCheck(caller, store, is_repeated).refusals(transaction))
 
 
-class _Rights:
+class _CommandCheck:
     """The check of one command. ``was_asked``: it needed a right to write."""
 
     def __init__(self, caller: Caller, store: Store, is_repeated: bool) -> None:
@@ -160,8 +160,8 @@ class _Rights:
             self._require_stored(Resource.SERVICE, service.name, (Resource.NODE, command.node))
 
     def _operate(self, operation: Operation) -> None:
-        """The rights of one operation in a transaction. Reads need none, but see ``check_command``. Comparing a key needs the right to read
-        it, because an error would tell what it is."""
+        """The permissions of one operation in a transaction. Reads need none, but see ``check_command``. Comparing a key needs the right to
+        read it, because an error would tell what it is."""
         match operation:
             case KeyOperation(verb, key):
                 if verb.writes or verb is KeyVerb.CHECK_NOT_EXISTS:

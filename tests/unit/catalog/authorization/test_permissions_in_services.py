@@ -1,4 +1,4 @@
-"""What a token with some rights gets from the catalog's services. ``test_command_rights`` has the rights of each command."""
+"""What a token with some permissions gets from the catalog's services. ``test_command_permissions`` has the permissions of each command."""
 
 from __future__ import annotations
 
@@ -213,7 +213,7 @@ async def test_a_repeated_write_needs_no_right_on_what_it_removed(world: World) 
             await world.client.deregister(Deregistration("n1", "web"), request_id=b"2" * 16)
 
 
-async def test_a_watch_follows_the_rights_of_its_token(world: World) -> None:
+async def test_a_watch_follows_the_permissions_of_its_token(world: World) -> None:
     secret = await token(world, APP)
     with acting_for(secret):
         watch = KeyValueServiceStub(world.channel).WatchKeys(keys_pb2.WatchKeysRequest(with_prefix=True))

@@ -1,7 +1,7 @@
-"""The rights that a route needs (https://developer.hashicorp.com/consul/api-docs, "ACL Required").
+"""The permissions that a route needs (https://developer.hashicorp.com/consul/api-docs, "ACL Required").
 
-The guard refuses a request by the rights of its route, so an edit changes who may do what. Only rights on names that the guard cannot know
-are decided where the data is: in the catalog, and in the agent for its own state. ``/v1/acl/explain`` shows both kinds.
+The guard refuses a request by the permissions of its route, so an edit changes who may do what. Only permissions on names that the guard
+cannot know are decided where the data is: in the catalog, and in the agent for its own state. ``/v1/acl/explain`` shows both kinds.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from msgspec import Struct
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions
-from rostra.views.access.callers import Rights
+from rostra.views.access.callers import TokenPermissions
 
 
 class On(enum.Enum):
@@ -33,7 +33,7 @@ class On(enum.Enum):
 
 
 class Right(Struct, frozen=True):
-    """With ``hides``, a request without the right succeeds, but its answer lacks the entries. Of several rights with ``either``, one
+    """With ``hides``, a request without the right succeeds, but its answer lacks the entries. Of several permissions with ``either``, one
     suffices."""
 
     resource: Resource
@@ -53,7 +53,7 @@ SEE_SESSIONS: Final = Right(Resource.SESSION, READ, hides=True)
 WRITE_NODE: Final = Right(Resource.NODE, WRITE, On.ELSEWHERE)
 WRITE_SERVICE: Final = Right(Resource.SERVICE, WRITE, On.ELSEWHERE)
 
-NO_RIGHTS: Final = ()
+NO_PERMISSIONS: Final = ()
 ACL_READ: Final = (Right(Resource.ACL, READ),)
 ACL_WRITE: Final = (Right(Resource.ACL, WRITE),)
 OPERATOR_READ: Final = (Right(Resource.OPERATOR, READ),)
@@ -61,5 +61,5 @@ OPERATOR_WRITE: Final = (Right(Resource.OPERATOR, WRITE),)
 AGENT_READ: Final = (Right(Resource.AGENT, READ, On.AGENT),)
 AGENT_WRITE: Final = (Right(Resource.AGENT, WRITE, On.AGENT),)
 
-UNCHECKED: Final = Rights(Caller("unchecked token", Permissions([], datacenter="", default=Level.DENY)), {})
-"""The rights of a token that no server could check, at a route with ``answers_unchecked``: none."""
+UNCHECKED: Final = TokenPermissions(Caller("unchecked token", Permissions([], datacenter="", default=Level.DENY)), {})
+"""The permissions of a token that no server could check, at a route with ``answers_unchecked``: none."""

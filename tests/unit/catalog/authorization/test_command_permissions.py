@@ -1,9 +1,9 @@
-"""The rights that clients need for each command. tests/interop compares some of them with Consul."""
+"""The permissions that clients need for each command. tests/interop compares some of them with Consul."""
 
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.authorization.command_rights import check_command, find_refusals
+from rostra.catalog.authorization.command_permissions import check_command, find_refusals
 from rostra.common.access import Caller, Level, Permissions, Policy, read_rules
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.access import AccessKind, BeginAccess, ExpireTokens, RemoveAccess, SetAccess
@@ -145,7 +145,7 @@ SET, GET, DELETE = CatalogVerb.SET, CatalogVerb.GET, CatalogVerb.DELETE
         (AutopilotChange(AutopilotConfiguration()), 'operator = "write"'),
     ],
 )
-def test_a_command_needs_these_rights_and_no_less(store, command, needs):
+def test_a_command_needs_these_permissions_and_no_less(store, command, needs):
     check_command(command, caller(needs), store)
     check_command(command, caller(EVERYTHING), store)
     rules = read_rules(needs).rules

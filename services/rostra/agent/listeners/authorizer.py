@@ -57,7 +57,7 @@ async def ask_catalog(process: ProcessContext, ask: Callable[[aio.Channel], Awai
 
 
 class ListenerAuthorizer:
-    """Implements ``TokenRights``. Access control is on if this process or its catalog has it, so that a consensus process without the
+    """Implements ``TokenAuthorizer``. Access control is on if this process or its catalog has it, so that a consensus process without the
     ``acl`` block does not open the cluster. Such a process watches its catalog between ``start`` and ``stop``."""
 
     def __init__(self, process: ProcessContext, is_catalog_closed: Callable[[], bool] = bool, *, is_known_on: bool = False) -> None:
@@ -87,7 +87,7 @@ class ListenerAuthorizer:
             self._watch.cancel()
 
     async def require(self, right: Right) -> None:
-        """As ``TokenRights.require``."""
+        """As ``TokenAuthorizer.require``."""
         if (self._acl.enabled and self._acl.report_only) or (self.may_change and not self.is_on):
             return
         name = self._process.identity.name if right.resource is Resource.AGENT else ""

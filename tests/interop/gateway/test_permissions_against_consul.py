@@ -1,4 +1,4 @@
-"""Which right opens which endpoint: tokens with few rights ask a real Consul 1.8.7 and a rostra agent for everything.
+"""Which right opens which endpoint: tokens with few permissions ask a real Consul 1.8.7 and a rostra agent for everything.
 
 Compared are the status, whether the answer is a refusal, and which records it shows. All names of records are words that occur in no
 other part of an answer.

@@ -194,7 +194,7 @@ def test_an_unknown_right_is_not_offered_and_is_asked_for_again(visitor: Visitor
     visitor.allow("status of 500")
     use(visitor, "admin")
     main = visitor.page.get_by_role("main")
-    assert visit(visitor, "nowhere/kv/")[1] == set()  # the rights in this datacenter do not count there
+    assert visit(visitor, "nowhere/kv/")[1] == set()  # the permissions in this datacenter do not count there
     visitor.page.route("**/acl/authorize*", lambda route: route.fulfill(status=500, body="No cluster leader"))
     assert visit(visitor, "dc1/kv/jobs/leader")[1] == set()
     expect(main).to_contain_text("the token's permissions are unknown")

@@ -1,8 +1,8 @@
-"""Asks two running clusters what each token may do. Equal records can give other rights: the default policy may differ, and so may the
+"""Asks two running clusters what each token may do. Equal records can give other permissions: the default policy may differ, and so may the
 reading of an unusual rule.
 
 The questions are about each name in the token's rules and identities, a longer name, and a name that no rule has. Tokens with the same
-links have the same rights, so only one of them is asked for. Each cluster gets only secrets from its own snapshot.
+links have the same permissions, so only one of them is asked for. Each cluster gets only secrets from its own snapshot.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ class Grant(msgspec.Struct):
     links: list[str]
 
 
-class Rights:
-    """Notes the tokens of both sides while their records pass, and then compares their rights."""
+class PermissionComparison:
+    """Notes the tokens of both sides while their records pass, and then compares their permissions."""
 
     def __init__(self, database: sqlite3.Connection, now_ns: int) -> None:
         self._database = database
