@@ -71,8 +71,8 @@ class SimulatedReplica:
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         directory = AdmissionDirectory(next(cluster.replicas[0].data.iterdir()))
-        papers = directory.read_papers()
-        assert papers is not None
+        node_credentials = directory.read_credentials()
+        assert node_credentials is not None
         credentials = grpc.ssl_channel_credentials(
             *(path.read_bytes() for path in (directory.authority, directory.key, directory.certificate))
         )
@@ -82,7 +82,7 @@ class SimulatedReplica:
             upstreams, Identity(name, str(uuid.uuid4()), "dc1", "127.0.0.1"), rng=random.Random(name), down_policy=DownPolicy.KEEP
         )
         self.client = AgentlessClient(Servers(upstreams, self.hub, HOLD_S, random.Random(name)))
-        self.reports = Reports(ConnectedReplica(name=name, is_gateway=True), self.client, lambda: papers.token)
+        self.reports = Reports(ConnectedReplica(name=name, is_gateway=True), self.client, lambda: node_credentials.token)
 
 
 class Fleet:

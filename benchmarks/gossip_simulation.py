@@ -1,4 +1,4 @@
-"""Pools of real gossip cores on a simulated network and clock, beside what the papers' and memberlist's formulas say.
+"""Pools of real gossip cores on a simulated network and clock, beside what the node credentials' and memberlist's formulas say.
 
 Printed for each size: the load at rest, how long a crash stays unnoticed, how long until all know, who was declared failed and was not.
 Then Lifeguard's experiment, with and without its parts. One seed replays everything; times are the simulated clock's, except where it

@@ -94,11 +94,11 @@ def _was_in_cluster(process: ProcessContext) -> bool:
 async def wait_until_writable(process: ProcessContext, hub: Hub) -> None:
     """Returns when a server's first sync can succeed, or when its failure deserves a warning."""
     settings = process.settings
-    papers = await on_disk(AdmissionDirectory(settings.server.data_dir).read_papers) if settings.admission.is_on else None
-    if papers is not None and not papers.epoch:
+    credentials = await on_disk(AdmissionDirectory(settings.server.data_dir).read_credentials) if settings.admission.is_on else None
+    if credentials is not None and not credentials.epoch:
         await _wait_for_leader(hub, asyncio.sleep(FIRST_START_S))
         with suppress(TimeoutError):  # the sync then logs the refusal
-            await asyncio.wait_for(_wait_for_token(hub, papers.token), PATIENCE_S)
+            await asyncio.wait_for(_wait_for_token(hub, credentials.token), PATIENCE_S)
     elif settings.server.voters_expected > 1:
         await _wait_for_leader(hub, BootstrapWait(process).follow())
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from rostra.common.admission.cluster_file import MAX_BYTES, ClusterFile, FirstTokens, read_cluster_file
-from rostra.common.admission.directory import AdmissionDirectory, Papers
+from rostra.common.admission.directory import AdmissionDirectory, NodeCredentials
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.files.shared_directory import own_directory
 from rostra.common.model.admission import MAX_FORMER
@@ -41,7 +41,7 @@ class Admitted(NamedTuple):
 
     extra: Mapping[str, Value] = {}
     founds: int | None = None
-    papers: Papers | None = None
+    credentials: NodeCredentials | None = None
     ports: tuple[str, ...] = ()
     """The admission ports that the invitation or ``cluster.json`` names."""
 
@@ -62,50 +62,52 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         return Admitted()
     directory = AdmissionDirectory(own_directory(values["data_dir"]))
     try:
-        papers = directory.read_papers()
+        credentials = directory.read_credentials()
     except RostraError as error:
         diagnostics.problem(merged.origin("data_dir"), str(error))
         raise ConfigError(diagnostics.problems) from None  # the later rules would take the node for an open one, and mislead
-    if papers is None and not asked:
+    if credentials is None and not asked:
         return _auto_encrypt(merged, directory, diagnostics)
-    invite = _invitation(merged, papers, directory, diagnostics)
-    file = _cluster_file(merged, papers, directory, diagnostics)
+    invite = _invitation(merged, credentials, directory, diagnostics)
+    file = _cluster_file(merged, credentials, directory, diagnostics)
     if file is not None:
         invite = file.invite(for_servers=True)
-    if papers is None and values["init"] and not values["server"]:
+    if credentials is None and values["init"] and not values["server"]:
         diagnostics.problem(merged.origin("init"), "init is for the first server: add -server")
     on_etcd = values["consensus_engine"] == "etcd"
-    if papers is None and on_etcd and values["init"] and not values["init_from"]:
+    if credentials is None and on_etcd and values["init"] and not values["init_from"]:
         diagnostics.problem(merged.origin("init"), NO_INIT_ON_ETCD)
-    fixed = _fixed(papers, invite, directory)
+    fixed = _fixed(credentials, invite, directory)
     if on_etcd:
         del fixed["bootstrap"], fixed["bootstrap_expect"]  # no election waits for them
-    elif (asked[:1] == ["init_from"] and not values["init"]) or (papers is not None and papers.first_tokens.management):
+    elif (asked[:1] == ["init_from"] and not values["init"]) or (credentials is not None and credentials.first_tokens.management):
         del fixed["bootstrap_expect"]
     for path, value in fixed.items():
         _fix(merged, path, value, diagnostics)
-    for path, value in _implied(papers, directory, is_server=values["server"]).items():
+    for path, value in _implied(credentials, directory, is_server=values["server"]).items():
         if path not in merged.given or (path in UNSET_IF_EMPTY and not values[path]):
             _give(merged, path, value)
     if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
         diagnostics.problem(merged.origin("primary_datacenter"), "a secure cluster has one datacenter; connect others with rostra link")
     extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
     ports = invite.addresses if invite is not None else ()
-    if papers is None:
+    if credentials is None:
         has_addresses = values["retry_join"] or values["start_join"] or values["servers"]
         if invite is not None and not (invite.addresses or has_addresses or values["bootstrap_expect"] == 1):
             diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
         return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"], ports=ports)
-    extra["join.retry_join"] = (*papers.servers, *(_hosts_to_join(invite) if invite is not None else ()))
-    if invite is not None and not papers.knows(invite.fingerprint):
+    extra["join.retry_join"] = (*credentials.servers, *(_hosts_to_join(invite) if invite is not None else ()))
+    if invite is not None and not credentials.knows(invite.fingerprint):
         extra["admission.unknown_authority"] = invite.fingerprint
-    if papers.is_first:
-        extra["admission.backup"] = Saved(papers.backup_index, papers.backup_time_s)
+    if credentials.is_first:
+        extra["admission.backup"] = Saved(credentials.backup_index, credentials.backup_time_s)
         return Admitted(
-            extra | {"admission.first_tokens": FirstTokens(directory.admin_token())}, founds=int(not papers.servers), papers=papers
+            extra | {"admission.first_tokens": FirstTokens(directory.admin_token())},
+            founds=int(not credentials.servers),
+            credentials=credentials,
         )
-    founds = values["bootstrap_expect"] if papers.first_tokens.management else 0
-    return Admitted(extra | {"admission.first_tokens": papers.first_tokens}, founds=founds, papers=papers, ports=ports)
+    founds = values["bootstrap_expect"] if credentials.first_tokens.management else 0
+    return Admitted(extra | {"admission.first_tokens": credentials.first_tokens}, founds=founds, credentials=credentials, ports=ports)
 
 
 def _hosts_to_join(invite: Invite) -> list[str]:
@@ -113,7 +115,7 @@ def _hosts_to_join(invite: Invite) -> list[str]:
     return [] if invite.expires_s else [address.rpartition(":")[0] for address in invite.addresses]
 
 
-def _fixed(papers: Papers | None, invite: Invite | None, directory: AdmissionDirectory) -> dict[str, Value]:
+def _fixed(credentials: NodeCredentials | None, invite: Invite | None, directory: AdmissionDirectory) -> dict[str, Value]:
     """The settings that no source may change."""
     fixed: dict[str, Value] = {
         f"{AGENTS}.ca_file": str(directory.authority),
@@ -128,24 +130,31 @@ def _fixed(papers: Papers | None, invite: Invite | None, directory: AdmissionDir
         "bootstrap": False,
         "bootstrap_expect": 0,
     }
-    if papers is not None:
-        return fixed | {"server": papers.is_server, "node_name": papers.node, "datacenter": papers.datacenter, "domain": papers.domain}
+    if credentials is not None:
+        return fixed | {
+            "server": credentials.is_server,
+            "node_name": credentials.node,
+            "datacenter": credentials.datacenter,
+            "domain": credentials.domain,
+        }
     if invite is not None:
         return fixed | {"server": invite.for_servers, "datacenter": invite.datacenter, "domain": invite.domain}
     return fixed
 
 
-def _implied(papers: Papers | None, directory: AdmissionDirectory, *, is_server: bool) -> dict[str, Value]:
+def _implied(credentials: NodeCredentials | None, directory: AdmissionDirectory, *, is_server: bool) -> dict[str, Value]:
     """The defaults of an admitted node."""
     implied: dict[str, Value] = {"acl.default_policy": "deny", "datacenter": "dc1"}
     if is_server:
         implied["backup.to"] = str(directory.data / "backups")
-    if papers is not None:
-        implied |= {"acl.tokens.agent": papers.token, "acl.tokens.dns": papers.token}
+    if credentials is not None:
+        implied |= {"acl.tokens.agent": credentials.token, "acl.tokens.dns": credentials.token}
     return implied
 
 
-def _invitation(merged: Merged, papers: Papers | None, directory: AdmissionDirectory, diagnostics: Diagnostics) -> Invite | None:
+def _invitation(
+    merged: Merged, credentials: NodeCredentials | None, directory: AdmissionDirectory, diagnostics: Diagnostics
+) -> Invite | None:
     """Reads the invitation. An admitted node needs none, so it only refuses one that is surely of another cluster."""
     path = "invite" if merged.values["invite"] else "invite_file"
     if not (text := merged.values[path]):
@@ -155,29 +164,31 @@ def _invitation(merged: Merged, papers: Papers | None, directory: AdmissionDirec
             text = _text_of(Path(text))
         invite = read_invitation(text)
     except (OSError, RostraError) as error:
-        if papers is None:
+        if credentials is None:
             problem = f"{error.filename}: {error.strerror}" if isinstance(error, OSError) else str(error)
             if isinstance(error, IsADirectoryError) and os.path.isfile(file := os.path.join(text, "invite")):
                 problem += f": use -invite-file {file}"
             diagnostics.problem(merged.origin(path), problem)
         return None
-    if papers is None and invite.for_servers and merged.values["servers"]:
+    if credentials is None and invite.for_servers and merged.values["servers"]:
         diagnostics.problem(merged.origin(path), "this invitation is for servers: rostra invite -edge creates one for replicas")
         return None
-    if papers is None:
+    if credentials is None:
         merged.derive("invite", text, merged.origins[path])
-    elif _is_of_other_cluster(papers, invite):
+    elif _is_of_other_cluster(credentials, invite):
         diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {directory.data}: use an empty data directory")
     return invite
 
 
-def _cluster_file(merged: Merged, papers: Papers | None, directory: AdmissionDirectory, diagnostics: Diagnostics) -> ClusterFile | None:
+def _cluster_file(
+    merged: Merged, credentials: NodeCredentials | None, directory: AdmissionDirectory, diagnostics: Diagnostics
+) -> ClusterFile | None:
     """Reads the file of ``init_from``. The setting stays only for a backup, which implies ``init``. An admitted node needs no file, so it
     only refuses one that is surely of another cluster."""
     path, origin = merged.values["init_from"], merged.origin("init_from")
     if not path:
         return None
-    if papers is None and "server" not in merged.given:
+    if credentials is None and "server" not in merged.given:
         _give(merged, "server", True, merged.origins["init_from"])
     try:
         if (data := _unless_backup(path)) is None:
@@ -188,29 +199,29 @@ def _cluster_file(merged: Merged, papers: Papers | None, directory: AdmissionDir
             return None
         file = read_cluster_file(data)
     except (OSError, RostraError) as error:
-        if papers is None:
+        if credentials is None:
             diagnostics.problem(origin, f"{path}: {error.strerror if isinstance(error, OSError) else error}")
         return None
     if merged.values["init"]:
         diagnostics.problem(merged.origin("init"), f"leave init out: with {path}, all servers start the same way, with -bootstrap-expect")
-    elif papers is not None and _is_of_other_cluster(papers, file.invite(for_servers=True), file.heritage.fingerprints):
+    elif credentials is not None and _is_of_other_cluster(credentials, file.invite(for_servers=True), file.heritage.fingerprints):
         diagnostics.problem(
             origin, f"{path} is of another cluster than {directory.data}: use this cluster's file, or an empty data directory"
         )
-    elif papers is not None and not papers.is_server:
+    elif credentials is not None and not credentials.is_server:
         diagnostics.problem(origin, f"{directory.data} is the data directory of a client: use an empty one for a server")
     merged.derive("init_from", "", merged.origins["init_from"])
     return file
 
 
-def _is_of_other_cluster(papers: Papers, invite: Invite, authorities: Sequence[bytes] = ()) -> bool:
+def _is_of_other_cluster(credentials: NodeCredentials, invite: Invite, authorities: Sequence[bytes] = ()) -> bool:
     """An unknown CA proves nothing: it may have been made while the node was off. But two lists that both go back to the first CA of one
     cluster have that one in common. ``authorities`` are the fingerprints in ``cluster.json``."""
-    if papers.knows(invite.fingerprint) or any(map(papers.knows, authorities)):
+    if credentials.knows(invite.fingerprint) or any(map(credentials.knows, authorities)):
         return False
-    if any(_plain(path, getattr(invite, path)) != _plain(path, getattr(papers, path)) for path in ("datacenter", "domain")):
+    if any(_plain(path, getattr(invite, path)) != _plain(path, getattr(credentials, path)) for path in ("datacenter", "domain")):
         return True
-    return all(0 < len(each) <= MAX_FORMER for each in (authorities, papers.authorities))
+    return all(0 < len(each) <= MAX_FORMER for each in (authorities, credentials.authorities))
 
 
 def why_no_cluster_file(path: str) -> str:

@@ -126,8 +126,8 @@ def test_six_processes_follow_both_changes_and_a_refused_client_says_so(tmp_path
 
         # The token of a node that may write the name is not enough, if it is not the one of the record.
         client.kill()
-        papers = json.loads((file := client.data / "admission" / "node.json").read_text())
-        file.write_text(json.dumps(papers | {"token": site.token}))
+        credentials = json.loads((file := client.data / "admission" / "node.json").read_text())
+        file.write_text(json.dumps(credentials | {"token": site.token}))
         client.start()
         eventually(lambda: "start it with a new invitation" in " ".join(client.run("status").stdout.split()), SOON_S)
 

@@ -231,7 +231,7 @@ def test_only_an_admitted_replica_slows_the_clock_and_a_clean_stop_does_not(tmp_
         options = [("grpc.ssl_target_name_override", "server.dc1.consul")]
         with grpc.secure_channel(f"{server.host}:{site.ports.server}", credentials, options) as channel:
             report = ReportReplicaRequest(replica={"name": name, "is_gateway": True}, keeps_pace=True, delay_ms=9000)
-            for token in ("", directory.read_papers().token):
+            for token in ("", directory.read_credentials().token):
                 assert not AgentlessServiceStub(channel).ReportReplica(report, metadata=[("x-consul-token", token)]).expects_pace
         time.sleep(3)
         assert metric(server.api, "rostra_catalog_agentless_slowed_seconds_total") == slowed_s > 3

@@ -76,7 +76,7 @@ class _NoBuddy(Prober):
 
 
 class _SendsVerdicts(Membership):
-    """As in the papers."""
+    """As in the node credentials."""
 
     def _becomes_gone(self, state: NodeState, message: Dead | Suspect, now: float) -> None:
         super()._becomes_gone(state, Dead(**structs.asdict(message)), now)

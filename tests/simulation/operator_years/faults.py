@@ -42,7 +42,7 @@ def closed_port(patch, machine):
 
 def old_epoch(patch, machine):
     """It takes the secrets, but never gets as far as noting their epoch."""
-    fail_on(patch, machine, AdmissionDirectory, "write_papers", errno.EIO)
+    fail_on(patch, machine, AdmissionDirectory, "write_credentials", errno.EIO)
 
 
 HINDRANCES = {"full-disk": full_disk, "closed-port": closed_port, "old-epoch": old_epoch}

@@ -39,7 +39,7 @@ class Outcast:
         self.is_stolen = False
         directory = AdmissionDirectory(machine.data)
         self._key = directory.key.read_bytes()
-        self.identities = {machine.name: directory.read_papers().token}
+        self.identities = {machine.name: directory.read_credentials().token}
         """The names under which it was admitted, with their tokens."""
         self._others = {}
         """The tokens of other nodes."""

@@ -11,7 +11,7 @@ from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.admission.invitation import Invite
 from rostra.config.effective import as_text
 
-from .admitted_node import PAPERS, Load, admitted
+from .admitted_node import CREDENTIALS, Load, admitted
 
 INVITE = Invite(("10.0.0.1:8303",), b"f" * 32, "the secret", True, 1, "east", "example.")
 
@@ -31,8 +31,8 @@ def test_the_data_directory_decides_without_flags(loaded: Load, tmp_path: Path) 
     settings, agents = found.settings, found.settings.tls.internal_rpc
     assert agents.verify_incoming
     assert agents.verify_server_hostname
-    assert (settings.acl.enabled, settings.acl.default_policy, settings.acl.tokens.dns) == (True, "deny", PAPERS.token)
-    assert PAPERS.token not in as_text(found)
+    assert (settings.acl.enabled, settings.acl.default_policy, settings.acl.tokens.dns) == (True, "deny", CREDENTIALS.token)
+    assert CREDENTIALS.token not in as_text(found)
 
 
 @pytest.mark.parametrize(("certificate", "days"), [("72h", 30), ("2400h", 200)])
@@ -79,7 +79,7 @@ def test_a_contradiction_is_refused(problems: Load, tmp_path: Path, flags: list[
 def test_an_admitted_node_keeps_its_name_and_its_cluster(problems: Load, tmp_path: Path) -> None:
     assert "node_name" in problems(admitted(tmp_path), "-node=other")[0]
     assert "another cluster" in problems(admitted(tmp_path, fingerprint=b"other", datacenter="west"), f"-invite={INVITE.text}")[0]
-    AdmissionDirectory(tmp_path).papers.write_text("{")
+    AdmissionDirectory(tmp_path).credentials.write_text("{")
     assert "is damaged" in problems(f"-data-dir={tmp_path}")[0]
 
 
@@ -135,6 +135,6 @@ def test_an_etcd_that_is_protected_or_on_loopback_is_accepted(loaded: Load, tmp_
 
 def test_an_empty_policy_or_agent_token_keeps_the_secure_default(loaded: Load, tmp_path: Path) -> None:
     acl = loaded(admitted(tmp_path), '-hcl=acl { default_policy = "" tokens { agent = "" dns = "" } }').settings.acl
-    assert (acl.default_policy, acl.tokens.agent, acl.tokens.dns) == ("deny", PAPERS.token, "")
+    assert (acl.default_policy, acl.tokens.agent, acl.tokens.dns) == ("deny", CREDENTIALS.token, "")
     acl = loaded(admitted(tmp_path), '-hcl=acl { default_policy = "allow" tokens { agent = "other" } }').settings.acl
     assert (acl.default_policy, acl.tokens.agent) == ("allow", "other")

@@ -28,7 +28,7 @@ from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.authority import certify, fingerprint, public_part, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.cluster_file import ClusterFile
-from rostra.common.admission.directory import Papers
+from rostra.common.admission.directory import NodeCredentials
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.admission.node_key import token_of
 from rostra.common.files.durable import replace_file
@@ -61,7 +61,7 @@ async def enter(loaded: Loaded, open_log: OpenLog | None = None, environment: En
 async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environment) -> None:
     settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
     admission, directory = settings.admission, keys.directory
-    last = directory.papers if admission.is_on else directory.client_authorities if admission.issues else directory.certificate
+    last = directory.credentials if admission.is_on else directory.client_authorities if admission.issues else directory.certificate
     mending = Mending(settings, keys, environment)
     if settings.roles.is_replica:
         await _join(settings, keys, read_invitation(admission.invite), environment)
@@ -83,9 +83,9 @@ async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environm
     elif admission.is_on and not admission.is_apart:
         for pool in ("lan", "wan") if settings.server.enabled else ("lan",):
             keys.gossip_keys(pool)  # without them, gossip would run unencrypted
-        if open_log is not None and (papers := directory.read_papers()) is not None:
-            async with open_log(papers.datacenter) as reader:
-                await reader.check(papers)
+        if open_log is not None and (credentials := directory.read_credentials()) is not None:
+            async with open_log(credentials.datacenter) as reader:
+                await reader.check(credentials)
 
 
 @contextmanager
@@ -198,7 +198,7 @@ def _first_secrets(file: ClusterFile) -> Heritage:
 def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: Heritage, cluster_id: str = "") -> None:
     """The server needs no admission: it has the key of the authority, and stores its record itself."""
     _inherit(keys, secrets, file.datacenter)
-    papers = Papers(
+    credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=file.datacenter,
         domain=file.heritage.domain,
@@ -211,7 +211,7 @@ def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secr
         cluster_id=cluster_id,
         shares_key=bool(settings.admission.node_key),
     )
-    keys.directory.write_papers(papers)
+    keys.directory.write_credentials(credentials)
     keys.directory.token.unlink()
 
 
@@ -256,7 +256,7 @@ async def _begin_cluster(
     if has_catalogs_directory(settings):
         admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
         replace_file(keys.directory.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
-    papers = Papers(
+    credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=datacenter,
         domain=heritage.domain,
@@ -268,7 +268,7 @@ async def _begin_cluster(
         token=_new_secret(settings),
         shares_key=bool(settings.admission.node_key),
     )
-    keys.directory.write_papers(papers)
+    keys.directory.write_credentials(credentials)
     file = keys.directory.admin_env if has_catalogs_directory(settings) else "admin.env in the data directory of the catalog"
     log.info("began a cluster: load the management token, then run rostra invite", extra={"file": file})
 
@@ -314,7 +314,7 @@ def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: 
         keys.keep_certificate(answer.certificate, answer.authority)
         if not settings.roles.is_replica:
             keys.keep_gossip_keys(answer.gossip_keys, is_server=False)
-    papers = Papers(
+    credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=invite.datacenter,
         domain=invite.domain,
@@ -326,10 +326,10 @@ def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: 
         issuers=answer.issuers,
         shares_key=bool(settings.admission.node_key),
     )
-    directory.write_papers(papers)
+    directory.write_credentials(credentials)
     directory.token.unlink()
     log.info(
-        "admitted to the cluster", extra={"as": "server" if papers.is_server else "replica" if settings.roles.is_replica else "client"}
+        "admitted to the cluster", extra={"as": "server" if credentials.is_server else "replica" if settings.roles.is_replica else "client"}
     )
 
 

@@ -62,12 +62,12 @@ def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str, Saved]:
 def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
     """The copy that the catalog has still to restore, and the ID of its cluster. Deletes a copy that is left from a failed start, if the
     server has begun in another way afterwards."""
-    copy, papers = _copy_of(settings), AdmissionDirectory(settings.server.data_dir).read_papers()
-    if papers is None or not copy.exists():
+    copy, credentials = _copy_of(settings), AdmissionDirectory(settings.server.data_dir).read_credentials()
+    if credentials is None or not copy.exists():
         return None
     meta = _description(copy)
     saved = meta.heritage
-    if papers.is_first and isinstance(saved, Heritage) and fingerprint(saved.authority.encode()) == papers.fingerprint:
+    if credentials.is_first and isinstance(saved, Heritage) and fingerprint(saved.authority.encode()) == credentials.fingerprint:
         return copy, meta.cluster
     copy.unlink()
     return None

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from rostra.agent.admission.log_rules import Known, node_id_of_name, require_unused, secrets_for
 from rostra.catalog.driver.replay import Replayed, replay
 from rostra.catalog.store.store import fold
-from rostra.common.admission.directory import Papers
+from rostra.common.admission.directory import NodeCredentials
 from rostra.common.admission.invitation import Invite
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.access import SetSecrets
@@ -98,20 +98,20 @@ class LogReader:
 
         await self._following(begin)
 
-    async def check(self, papers: Papers) -> None:
+    async def check(self, credentials: NodeCredentials) -> None:
         """For an admitted server whose settings may lead to another log now. It starts also while etcd is down, to report that."""
         try:
             cluster_id = await self._log.cluster_id(ASK_S)
         except RostraError:
             return
-        if cluster_id not in ("", papers.cluster_id):
-            await self.secrets(papers)
+        if cluster_id not in ("", credentials.cluster_id):
+            await self.secrets(credentials)
 
-    async def secrets(self, papers: Papers) -> Heritage | None:
+    async def secrets(self, credentials: NodeCredentials) -> Heritage | None:
         """The present secrets for an admitted server; None if the log is missing or empty."""
 
         async def find() -> Heritage | None:
-            found, known = await self._read(None), Known((papers.fingerprint, *papers.authorities), papers.token)
+            found, known = await self._read(None), Known((credentials.fingerprint, *credentials.authorities), credentials.token)
             return None if found.is_empty else secrets_for(found.state.store, known)
 
         return await self._following(find) if await self.has_log() else None

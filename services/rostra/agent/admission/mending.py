@@ -25,7 +25,7 @@ from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
 from rostra.agent.tls.authority import fingerprint, public_part
 from rostra.agent.tls.connector import CertificateNames
-from rostra.common.admission.directory import Papers
+from rostra.common.admission.directory import NodeCredentials
 from rostra.common.files.durable import replace_file
 from rostra.common.model.admission import Heritage
 from rostra.common.net.client_tls import client_context
@@ -75,12 +75,12 @@ class Mending:
         if not self._settings.admission.is_on:
             self._mend_auto_encrypt(damaged)
         else:
-            papers = self._directory.read_papers()
-            assert papers is not None, "the node is admitted"
+            credentials = self._directory.read_credentials()
+            assert credentials is not None, "the node is admitted"
             if self._directory.key in damaged:
                 replace_file(self._directory.key, self._settings.admission.node_key)
             if damaged != [self._directory.key]:
-                await self._mend_secrets(papers, damaged)
+                await self._mend_secrets(credentials, damaged)
         for file in damaged:
             log.warning(MENDED, extra={"file": file})
 
@@ -116,11 +116,11 @@ class Mending:
                 damaged.append(storage.keyring_file)
         return damaged
 
-    async def _mend_secrets(self, papers: Papers, damaged: Sequence[Path]) -> None:
+    async def _mend_secrets(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> None:
         """The node reports when it runs, and then gets what has changed since these secrets."""
-        secrets = self._own_secrets(papers, damaged) if papers.is_server else None
+        secrets = self._own_secrets(credentials, damaged) if credentials.is_server else None
         if secrets is None:
-            answer = await self._fetch(papers, damaged)
+            answer = await self._fetch(credentials, damaged)
             secrets, gossip_keys = answer.heritage, answer.gossip_keys
             if secrets is None:
                 self._keys.keep_certificate(answer.certificate, answer.authority)
@@ -128,11 +128,13 @@ class Mending:
             gossip_keys = secrets.gossip_keys
             if self._directory.certificate in damaged:
                 self._directory.certificate.unlink(missing_ok=True)
-            self._keys.keep_heritage(secrets, CertificateNames.of(papers.datacenter, papers.domain), self._settings.addresses.advertise)
+            self._keys.keep_heritage(
+                secrets, CertificateNames.of(credentials.datacenter, credentials.domain), self._settings.addresses.advertise
+            )
         for file in self._damaged_keyrings():
             PoolStorage(file.parent, file.stem).save_keys(gossip_keys)
 
-    def _own_secrets(self, papers: Papers, damaged: Sequence[Path]) -> Heritage | None:
+    def _own_secrets(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> Heritage | None:
         """The secrets of a server from its whole files; None if these are not enough. A lone server has nobody to ask."""
         directory = self._directory
         has_keyring = "gossip" in self._settings.roles.run and directory.data / "gossip" / "lan.keyring" not in damaged
@@ -144,19 +146,19 @@ class Mending:
             authority, *former = _certificates(directory.authority.read_bytes())
             bridges = () if directory.certificate in damaged else tuple(_certificates(directory.certificate.read_bytes())[1:])
             key = directory.authority_key.read_text()
-            secrets = Heritage(authority, key, (), papers.domain, 0, tuple(former), bridges, trusts_former=bool(former))
+            secrets = Heritage(authority, key, (), credentials.domain, 0, tuple(former), bridges, trusts_former=bool(former))
         if not secrets.epoch and has_keyring:  # the files decide until the log has the secrets
             secrets = msgspec.structs.replace(secrets, gossip_keys=self._keys.gossip_keys())
         return secrets if secrets.gossip_keys or not self._damaged_keyrings() else None
 
-    async def _fetch(self, papers: Papers, damaged: Sequence[Path]) -> Answer:
+    async def _fetch(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> Answer:
         settings, logged = self._settings, ""
         files = ", ".join(map(str, damaged))
-        known = papers.issuers or [f"{each.rpartition(':')[0]}:{settings.ports.admission}" for each in papers.servers]
+        known = credentials.issuers or [f"{each.rpartition(':')[0]}:{settings.ports.admission}" for each in credentials.servers]
         while True:
             addresses = [*known, *await admission_addresses(settings, settings.admission.known_ports), *await own_ports(settings)]
             try:
-                return await first_answer(addresses, partial(self._ask, papers, self._directory.authority not in damaged))
+                return await first_answer(addresses, partial(self._ask, credentials, self._directory.authority not in damaged))
             except PermissionDenied as error:
                 raise RostraError(f"{files}: damaged, and the servers send no new one ({error}): {self._directory.way_back()}") from None
             except NoAnswer as failure:
@@ -167,19 +169,21 @@ class Mending:
                     log.warning("a file is damaged, and no server has sent a new one yet: trying again", extra=extra)
             await asyncio.sleep(TRY_AGAIN_S)
 
-    async def _ask(self, papers: Papers, has_authority: bool, address: str) -> Answer:
-        name, key = CertificateNames.of(papers.datacenter, papers.domain).server, self._directory.key.read_bytes()
-        trusted = self._directory.authority.read_text() if has_authority else await self._authority_at(papers, address, name)
+    async def _ask(self, credentials: NodeCredentials, has_authority: bool, address: str) -> Answer:
+        name, key = CertificateNames.of(credentials.datacenter, credentials.domain).server, self._directory.key.read_bytes()
+        trusted = self._directory.authority.read_text() if has_authority else await self._authority_at(credentials, address, name)
         advertised = self._settings.addresses.advertise
-        report = Renew(papers.node, public_part(key).decode(), papers.token, epoch=papers.epoch, advertised=advertised, quiet=True)
+        report = Renew(
+            credentials.node, public_part(key).decode(), credentials.token, epoch=credentials.epoch, advertised=advertised, quiet=True
+        )
         answer = await self._environment.ask(address, client_context(authorities=trusted), name, partial(signed, report, key))
-        if not (answer.heritage if papers.is_server else answer.certificate and (answer.gossip_keys or not self._damaged_keyrings())):
+        if not (answer.heritage if credentials.is_server else answer.certificate and (answer.gossip_keys or not self._damaged_keyrings())):
             raise Unavailable(f"{address}: its answer lacks the secrets")
         return answer
 
-    async def _authority_at(self, papers: Papers, address: str, name: str) -> str:
+    async def _authority_at(self, credentials: NodeCredentials, address: str, name: str) -> str:
         """Only the newest CA that the node knows counts, because a former one may have been stolen."""
-        newest = papers.authorities[0] if papers.authorities else papers.fingerprint
+        newest = credentials.authorities[0] if credentials.authorities else credentials.fingerprint
         answer = await self._environment.ask(address, client_context(is_verified=False), name, ShowAuthority())
         for each in shown_authorities(answer):
             if fingerprint(each) == newest:

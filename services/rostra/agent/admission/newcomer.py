@@ -195,12 +195,12 @@ class LateAdmission(Part):
 
     def __init__(self, settings: Settings, has_log: Callable[[], bool], environment: Environment = REAL) -> None:
         keys = NodeKeys(settings)
-        papers = keys.directory.read_papers()
-        assert papers is not None, "the roles start after the admission"
-        secret = papers.first_tokens.server_invitation
-        invite = Invite((), papers.fingerprint, secret, True, 0, papers.datacenter, papers.domain)
+        credentials = keys.directory.read_credentials()
+        assert credentials is not None, "the roles start after the admission"
+        secret = credentials.first_tokens.server_invitation
+        invite = Invite((), credentials.fingerprint, secret, True, 0, credentials.datacenter, credentials.domain)
         self._newcomer = Newcomer(settings, invite, environment)
-        request = Admit(secret, 0, papers.node, keys.public_key().decode(), papers.token)
+        request = Admit(secret, 0, credentials.node, keys.public_key().decode(), credentials.token)
         self._request = partial(signed, request, keys.directory.key.read_bytes())
         self._has_log = has_log
 

@@ -24,7 +24,7 @@ from rostra.agent.admission.siblings import Siblings
 from rostra.agent.tls.authority import has_same_terms
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
-from rostra.common.admission.directory import Papers
+from rostra.common.admission.directory import NodeCredentials
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import BEGUN_ANEW, Heritage, epoch_of, issuer_of
@@ -86,10 +86,10 @@ class Reporter:
         self._keys = NodeKeys(settings, environment.date)
         self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
         self._times = ReportTimes(random.Random())
-        papers = self._papers()
-        self._epoch = papers.epoch
+        credentials = self._credentials()
+        self._epoch = credentials.epoch
         """The epoch of the secrets that all files have."""
-        self._member_of = papers.member_of
+        self._member_of = credentials.member_of
         self._must_join = False
         """The gossip keys or the servers have changed, so gossip may not find the servers soon."""
         self._is_searching = False
@@ -180,12 +180,12 @@ class Reporter:
         ports = {host_port(each.address, each.port): issuer.address for each in servers if (issuer := issuer_of(each))}
         if others == self._noted_servers and ports == self._noted_issuers:
             return
-        papers = await on_disk(self._papers)
+        credentials = await on_disk(self._credentials)
         present = sorted((each for each in others if others[each] is not MemberStatus.LEFT), key=lambda each: (others[each].value, each))
-        kept = present[:MAX_SERVERS] or [each for each in papers.servers if each not in others]
-        issuers = tuple(ports[each] for each in kept if each in ports) or (papers.issuers if kept else ())
-        if set(kept) != set(papers.servers) or set(issuers) != set(papers.issuers):
-            await on_disk(self._keys.directory.write_papers, replace(papers, servers=tuple(kept), issuers=issuers))
+        kept = present[:MAX_SERVERS] or [each for each in credentials.servers if each not in others]
+        issuers = tuple(ports[each] for each in kept if each in ports) or (credentials.issuers if kept else ())
+        if set(kept) != set(credentials.servers) or set(issuers) != set(credentials.issuers):
+            await on_disk(self._keys.directory.write_credentials, replace(credentials, servers=tuple(kept), issuers=issuers))
         self._noted_servers = others
         self._noted_issuers = ports
 
@@ -235,7 +235,7 @@ class Reporter:
 
         async def read(open_log: OpenLog) -> Heritage | None:
             async with open_log(self._identity.datacenter) as reader:
-                return await reader.secrets(await on_disk(self._papers))
+                return await reader.secrets(await on_disk(self._credentials))
 
         if self._open_log is None:
             return
@@ -292,28 +292,28 @@ class Reporter:
         """Warns once if the CA of the invitation or of ``cluster.json`` is still unknown."""
         fingerprint, self._unknown_authority = self._unknown_authority, b""
         with suppress(RostraError):  # the reports say that node.json is missing
-            if fingerprint and not (await on_disk(self._papers)).knows(fingerprint):
+            if fingerprint and not (await on_disk(self._credentials)).knows(fingerprint):
                 advice = "rostra secrets export writes up-to-date files. To move this node to another cluster, use an empty data directory"
                 log.warning(UNKNOWN_FILE, extra={"folder": self._keys.directory.data, "advice": advice})
 
     def _is_certificate_due(self) -> bool:
         return self._own.material.lifetimes[0].is_due(self._environment.date())
 
-    def _papers(self) -> Papers:
-        if (papers := self._keys.directory.read_papers()) is None:
-            raise RostraError(f"{self._keys.directory.papers} is missing")
-        return papers
+    def _credentials(self) -> NodeCredentials:
+        if (credentials := self._keys.directory.read_credentials()) is None:
+            raise RostraError(f"{self._keys.directory.credentials} is missing")
+        return credentials
 
     def _replica_state(self) -> str:
         return ""
 
     async def _ask_any(self, *, is_heartbeat: bool = False) -> Answer:
         """Asks one server after the other. A heartbeat also skips the servers that do not record it."""
-        identity, papers = self._identity, await on_disk(self._papers)
+        identity, credentials = self._identity, await on_disk(self._credentials)
         key = await on_disk(self._keys.public_key)
         quiet = is_heartbeat or self._is_apart or self._is_unconfirmed
-        request = Renew(identity.name, key.decode(), papers.token, epoch=self._epoch, advertised=identity.address, quiet=quiet)
-        request = replace(request, member_of=papers.member_of, replica_state=self._replica_state())
+        request = Renew(identity.name, key.decode(), credentials.token, epoch=self._epoch, advertised=identity.address, quiet=quiet)
+        request = replace(request, member_of=credentials.member_of, replica_state=self._replica_state())
         for_server = partial(signed, request, await on_disk(self._keys.directory.key.read_bytes))
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         tried: set[str] = set()
@@ -327,19 +327,19 @@ class Reporter:
             return answer
 
         if self._is_searching and not self._sees_others():
-            return await fastest_answer([each async for group in self._addresses(papers) for each in group], ask)
-        async for addresses in self._addresses(papers):
+            return await fastest_answer([each async for group in self._addresses(credentials) for each in group], ask)
+        async for addresses in self._addresses(credentials):
             try:
                 return await first_answer((each for each in random.sample(addresses, len(addresses)) if each not in tried), ask)
             except NoAnswer as failure:
                 reasons += failure.reasons
         raise NoAnswer(reasons)
 
-    async def _addresses(self, papers: Papers) -> AsyncIterator[Sequence[str]]:
+    async def _addresses(self, credentials: NodeCredentials) -> AsyncIterator[Sequence[str]]:
         """Groups of admission ports, the best first. The servers in sight of a node that is cut off cannot help, so they come last."""
         if self._sees_others() and not self._times.may_be_cut_off:
             yield [each.address for each in self._view.issuers]
-        yield papers.issuers or [f"{each.rpartition(':')[0]}:{self._settings.ports.admission}" for each in papers.servers]
+        yield credentials.issuers or [f"{each.rpartition(':')[0]}:{self._settings.ports.admission}" for each in credentials.servers]
         yield await admission_addresses(self._settings, self._settings.admission.known_ports)
         yield await own_ports(self._settings)
         yield [each.address for each in self._view.issuers]
@@ -367,9 +367,9 @@ class Reporter:
             await self._gossip.set_keys(keys)
         if self._own.material.authorities != before.authorities:
             await asyncio.sleep(2 * LOOK_S)  # the other processes in this directory load the files too
-        papers = await on_disk(self._papers)
-        if (new := replace(papers, epoch=answer.epoch, authorities=answer.authorities, member_of=answer.cluster)) != papers:
-            await on_disk(self._keys.directory.write_papers, new)
+        credentials = await on_disk(self._credentials)
+        if (new := replace(credentials, epoch=answer.epoch, authorities=answer.authorities, member_of=answer.cluster)) != credentials:
+            await on_disk(self._keys.directory.write_credentials, new)
         self._member_of = answer.cluster
         if answer.epoch != self._epoch:
             log.info("took the secrets of the cluster", extra={"epoch": answer.epoch})

@@ -34,12 +34,12 @@ def secrets_settings(settings: Settings) -> SecretsSettings:
 def admission_settings(settings: Settings) -> AdmissionSettings:
     """For the catalog of an admitted server."""
     keys = NodeKeys(settings)
-    papers = keys.directory.read_papers()
-    assert papers is not None, "the roles start after the admission"
+    credentials = keys.directory.read_credentials()
+    assert credentials is not None, "the roles start after the admission"
     return AdmissionSettings(
-        fingerprint=papers.fingerprint,
-        domain=papers.domain,
-        own_secret=papers.token,
+        fingerprint=credentials.fingerprint,
+        domain=credentials.domain,
+        own_secret=credentials.token,
         heritage=keys.heritage,
         own_key=key_digest(read_public_key(keys.public_key())),
         credential_lifetime_ns=round(settings.admission.credential_lifetime_s * 1e9),

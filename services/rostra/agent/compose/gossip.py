@@ -176,8 +176,8 @@ def _first_backup_tag(settings: Settings, identity: Identity) -> dict[str, str]:
 
 def _has_secrets_of_log(settings: Settings) -> bool:
     """Only a verified server tells an epoch, so a holder of the gossip key cannot change this."""
-    papers = AdmissionDirectory(settings.server.data_dir).read_papers() if settings.admission.is_on else None
-    return papers is not None and papers.epoch > 0
+    credentials = AdmissionDirectory(settings.server.data_dir).read_credentials() if settings.admission.is_on else None
+    return credentials is not None and credentials.epoch > 0
 
 
 def _timing(profile: Timing, keys: GossipTiming, reconnect_timeout_s: float) -> Timing:

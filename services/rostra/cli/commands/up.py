@@ -119,7 +119,7 @@ def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
     if not values["data_dir"]:
         parent = socket_directory(room=len("/rostra-12345678/consensus.sock"))
         flags.append(f"-data-dir={stack.enter_context(tempfile.TemporaryDirectory(prefix='rostra-', dir=parent))}")
-    if any(values[path] for path in ("init", "invite", "invite_file")) or AdmissionDirectory(values["data_dir"]).papers.exists():
+    if any(values[path] for path in ("init", "invite", "invite_file")) or AdmissionDirectory(values["data_dir"]).credentials.exists():
         return flags
     if not any(values[path] for path in ("bootstrap_expect", "retry_join", "start_join", "etcd.endpoints")):
         flags.append("-bootstrap")

@@ -13,7 +13,7 @@ from rostra.common.files.durable import replace_file
 from rostra.errors import RostraError
 
 
-class Papers(msgspec.Struct, frozen=True, kw_only=True):
+class NodeCredentials(msgspec.Struct, frozen=True, kw_only=True):
     """What an admitted node is. ``fingerprint`` is that of the authority. ``servers`` has the gossip addresses of the other servers.
     ``is_first``: it has begun the cluster alone. It has ``first_tokens`` if it has started with the secrets of ``cluster.json``."""
 
@@ -52,16 +52,16 @@ class Papers(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AdmissionDirectory:
-    """The paths. The node is admitted as soon as ``papers`` exists, so that file is written last."""
+    """The paths. The node is admitted as soon as ``credentials`` exists, so that file is written last."""
 
     def __init__(self, data_dir: str | Path) -> None:
         self.data = Path(data_dir)
         self.path = self.data / "admission"
-        self.papers = self.path / "node.json"
+        self.credentials = self.path / "node.json"
         self.key = self.path / "node-key.pem"
         self.certificate = self.path / "node.pem"
         self.token = self.path / "token"
-        """The secret that the node has chosen for its token, until ``papers`` has it."""
+        """The secret that the node has chosen for its token, until ``credentials`` has it."""
         self.authority = self.path / "authority.pem"
         self.authority_key = self.path / "authority-key.pem"
         """Only on servers."""
@@ -71,18 +71,18 @@ class AdmissionDirectory:
         """Only with ``auto_encrypt``: the authorities of all servers."""
         self.admin_env = self.data / "admin.env"
 
-    def read_papers(self) -> Papers | None:
+    def read_credentials(self) -> NodeCredentials | None:
         """None if the node is not admitted. Raises ``RostraError`` if that is not known."""
         try:
-            return msgspec.json.decode(self.papers.read_bytes(), type=Papers)
+            return msgspec.json.decode(self.credentials.read_bytes(), type=NodeCredentials)
         except FileNotFoundError:
             return None
         except OSError as error:
             if not os.path.isdir(self.path):  # the data directory itself is unusable, which the start reports
                 return None
-            raise RostraError(f"{self.papers}: {error.strerror}") from None
+            raise RostraError(f"{self.credentials}: {error.strerror}") from None
         except (ValueError, msgspec.DecodeError):
-            raise RostraError(f"{self.papers} is damaged: {self.way_back()}") from None
+            raise RostraError(f"{self.credentials} is damaged: {self.way_back()}") from None
 
     def way_back(self) -> str:
         """The advice for a node that can no longer prove who it is. It keeps the node's ID, its registrations and its backups."""
@@ -95,8 +95,8 @@ class AdmissionDirectory:
             "has the Raft log, restore a backup (docs/guides/operate/recovery.md)"
         )
 
-    def write_papers(self, papers: Papers) -> None:
-        replace_file(self.papers, msgspec.json.encode(papers))
+    def write_credentials(self, credentials: NodeCredentials) -> None:
+        replace_file(self.credentials, msgspec.json.encode(credentials))
 
     def admin_token(self) -> str:
         """The secret in ``admin.env``; empty without that file, or if its line is cut short."""

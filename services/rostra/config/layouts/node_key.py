@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from rostra.common.admission.directory import AdmissionDirectory, Papers
+from rostra.common.admission.directory import AdmissionDirectory, NodeCredentials
 from rostra.common.files.shared_directory import own_directory
 from rostra.common.net.listening import UNIX
 from rostra.config.admission import Admitted, is_pipe
@@ -27,15 +27,15 @@ def on_tcp(addresses: Sequence[str]) -> list[str]:
 
 def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics, *, spans_hosts: bool) -> Admitted:
     """Reads the key, and derives the node ID. Must run after ``settle_roles``. A data directory that has the key needs no file."""
-    values, papers = merged.values, admitted.papers
-    if not (values[PATH] or (papers is not None and papers.shares_key)):
+    values, credentials = merged.values, admitted.credentials
+    if not (values[PATH] or (credentials is not None and credentials.shares_key)):
         return admitted
     from rostra.common.admission.node_key import node_id_of  # only such a server pays for it
 
     origin = merged.origin(PATH if values[PATH] else "data_dir")
     try:
         _check_layout(merged, admitted)
-        key = _key(values[PATH], AdmissionDirectory(own_directory(values["data_dir"])), papers)
+        key = _key(values[PATH], AdmissionDirectory(own_directory(values["data_dir"])), credentials)
     except RostraError as error:
         diagnostics.problem(origin, f"{PATH}: {error}")
         return admitted
@@ -46,7 +46,7 @@ def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics
         "admission.node_key": key,
         "admission.is_apart": is_apart,
         "admission.known_ports": admitted.ports,
-        "join.retry_join": papers.servers if papers is not None else (),  # the hosts of the invitation may run no gossip
+        "join.retry_join": credentials.servers if credentials is not None else (),  # the hosts of the invitation may run no gossip
     }
     founds = admitted.founds
     if "consensus" not in values["roles"]:  # gossip must know that it is the only server, also after it has lost its directory
@@ -69,7 +69,7 @@ def _check_layout(merged: Merged, admitted: Admitted) -> None:
         raise RostraError("the node ID follows from the key: leave node_id out")
     if "gossip" not in values["roles"] and SERVER_ROLES.intersection(values["roles"]) and not on_tcp(values["upstreams.gossip"]):
         raise RostraError("add -gossip HOST:PORT. Or run this role in the gossip process, with -roles")
-    if admitted.papers is not None:
+    if admitted.credentials is not None:
         return
     if values["init"] and not values["init_from"]:
         raise RostraError("with -init, each process would create its own CA: run rostra init, and use -init-from cluster.json")
@@ -77,22 +77,22 @@ def _check_layout(merged: Merged, admitted: Admitted) -> None:
         raise RostraError("add -retry-join with the hosts on which the other servers run gossip")
 
 
-def _key(file: str, directory: AdmissionDirectory, papers: Papers | None) -> bytes:
+def _key(file: str, directory: AdmissionDirectory, credentials: NodeCredentials | None) -> bytes:
     from rostra.common.admission.node_key import read_node_key, token_of
 
-    if papers is not None and not papers.shares_key:
+    if credentials is not None and not credentials.shares_key:
         raise RostraError(
             f"the node in {directory.data} has a key of its own: omit the file, or remove the node and use an empty directory"
         )
     stored = _stored_key(directory)
-    if papers is not None and not (file and Path(file).is_file()):
+    if credentials is not None and not (file and Path(file).is_file()):
         if stored is None:
             raise RostraError(f"{directory.key} is missing or damaged: start with the key of this server as -node-key-file")
         return stored
     if is_pipe(file):
         raise RostraError(f"{file}: the agent reads the key more than once, so save it as a file")
     key = read_node_key(Path(file))
-    is_own = papers is None or (stored == key if stored is not None else papers.token == token_of(key, papers.node))
+    is_own = credentials is None or (stored == key if stored is not None else credentials.token == token_of(key, credentials.node))
     if not is_own:
         raise RostraError(
             f"{directory.data} has another key than {file}: use that key. To change it, remove the node and use empty directories"

@@ -11,7 +11,7 @@ from rostra.agent.admission.keys import new_authority
 from rostra.agent.tls.authority import fingerprint
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.core.state import CatalogState
-from rostra.common.admission.directory import AdmissionDirectory, Papers
+from rostra.common.admission.directory import AdmissionDirectory, NodeCredentials
 from rostra.common.backup.seal import new_key, seal
 from rostra.common.model.admission import Heritage
 from rostra.config import Loaded, load
@@ -61,7 +61,7 @@ def test_only_the_server_that_has_begun_from_a_copy_restores_it(begun: str, tmp_
     (copy,) = directory.path.iterdir()
     own = b"another" if begun == "with -init" else fingerprint(AUTHORITY.certificate)
     is_first = begun != "with an invitation"
-    directory.write_papers(
-        Papers(node="n", datacenter="east", domain="consul.", is_server=True, is_first=is_first, fingerprint=own, token="t")
+    directory.write_credentials(
+        NodeCredentials(node="n", datacenter="east", domain="consul.", is_server=True, is_first=is_first, fingerprint=own, token="t")
     )
     assert (waiting_backup(loaded.settings), copy.exists()) == (((copy, "lost"), True) if begun == "from the backup" else (None, False))

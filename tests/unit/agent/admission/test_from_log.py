@@ -14,7 +14,7 @@ from rostra.agent.admission.from_log import LogReader, Place
 from rostra.agent.admission.keys import with_new_authority
 from rostra.catalog.core.snapshot import Saver
 from rostra.catalog.driver.replay import replay
-from rostra.common.admission.directory import Papers
+from rostra.common.admission.directory import NodeCredentials
 from rostra.common.admission.invitation import Invite
 from rostra.common.model.access import AdmitNode, BeginAccess, Membership, NodeIdentity, SetAccess, SetSecrets, Token
 from rostra.common.model.admission import MAX_FORMER, Heritage, node_accessor
@@ -62,9 +62,9 @@ def member(name: str, *, is_server: bool) -> tuple[Command, ...]:
     return AdmitNode(record, "", 0), Registration(Node(name, "10.0.0.1", NODE_ID))
 
 
-def papers(secrets: Heritage, cluster_id: str = "") -> Papers:
+def credentials(secrets: Heritage, cluster_id: str = "") -> NodeCredentials:
     known = {"fingerprint": secrets.fingerprints[0], "cluster_id": cluster_id}
-    return Papers(node="new", datacenter="dc1", domain="consul.", is_server=True, token="own", **known)
+    return NodeCredentials(node="new", datacenter="dc1", domain="consul.", is_server=True, token="own", **known)
 
 
 @pytest.mark.ci
@@ -126,7 +126,7 @@ async def test_the_log_of_an_open_cluster_is_refused_and_stays_as_it_is() -> Non
     async with Cluster() as cluster:
         await write(cluster, Registration(Node("web", "10.0.0.1")))
         before = cluster.last_index
-        for attempt in (start(cluster), LogReader(visitor(cluster)).check(papers(OURS))):
+        for attempt in (start(cluster), LogReader(visitor(cluster)).check(credentials(OURS))):
             with pytest.raises(RostraError, match="did not begin with rostra init"):
                 await attempt
         assert cluster.last_index == before
@@ -137,7 +137,7 @@ async def test_a_server_whose_cluster_has_begun_creates_no_log() -> None:
     async with Cluster() as cluster:
         with pytest.raises(RostraError, match="etcd has no log at /rostra/dc1/"):
             await LogReader(visitor(cluster)).place_for("new", invite(OURS), first_secrets=None)
-        await LogReader(visitor(cluster)).check(papers(OURS))
+        await LogReader(visitor(cluster)).check(credentials(OURS))
         assert not cluster.store.keys
 
 
@@ -170,7 +170,7 @@ async def test_a_new_server_waits_for_etcd_and_an_admitted_one_does_not() -> Non
     async with Cluster() as cluster:
         place, link = await start(cluster), Link(cluster.store, cluster.rng)
         link.cut = True
-        await LogReader(visitor(cluster, link)).check(papers(THEIRS))
+        await LogReader(visitor(cluster, link)).check(credentials(THEIRS))
         waiting = asyncio.create_task(LogReader(visitor(cluster, link)).place_for("new", invite(OURS), first_secrets=OURS))
         await asyncio.sleep(60)
         assert not waiting.done()
@@ -182,11 +182,11 @@ async def test_a_new_server_waits_for_etcd_and_an_admitted_one_does_not() -> Non
 async def test_an_admitted_server_reads_only_a_log_that_it_has_not_seen_and_refuses_that_of_another_cluster() -> None:
     async with Cluster() as cluster:
         place, link = await start(cluster), Link(cluster.store, cluster.rng)
-        await LogReader(visitor(cluster, link)).check(papers(OURS, place.cluster_id))
+        await LogReader(visitor(cluster, link)).check(credentials(OURS, place.cluster_id))
         assert link.transactions == 0
-        await LogReader(visitor(cluster)).check(papers(OURS, "before a restore of etcd"))
+        await LogReader(visitor(cluster)).check(credentials(OURS, "before a restore of etcd"))
         with pytest.raises(RostraError, match="another cluster"):
-            await LogReader(visitor(cluster)).check(papers(THEIRS, "its own"))
+            await LogReader(visitor(cluster)).check(credentials(THEIRS, "its own"))
 
 
 @in_virtual_time

@@ -50,7 +50,7 @@ async def test_it_joins_the_servers_that_respond_although_the_gossip_key_is_the_
 
 async def test_the_silent_addresses_of_lost_machines_delay_no_other(client):
     directory = client.keys.directory
-    directory.write_papers(replace(directory.read_papers(), issuers=("127.0.0.2:1", "127.0.0.3:1")))
+    directory.write_credentials(replace(directory.read_credentials(), issuers=("127.0.0.2:1", "127.0.0.3:1")))
     await fail(client, Unavailable("down"))
 
     async def silent_at_former_addresses(address, *arguments):

@@ -128,8 +128,8 @@ async def test_a_client_waits_for_a_server_and_names_the_file(site, caplog):
 async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_newest_one_that_it_knows(site, caplog):
     client, sent = await site.client("web"), []
     directory = client.keys.directory
-    papers = directory.read_papers()
-    directory.write_papers(replace(papers, authorities=(*new_heritage("consul.").fingerprints, papers.fingerprint)))
+    credentials = directory.read_credentials()
+    directory.write_credentials(replace(credentials, authorities=(*new_heritage("consul.").fingerprints, credentials.fingerprint)))
     directory.authority.write_bytes(b"")
     client.ask = lambda *arguments: sent.append(arguments[-1]) or ask(*arguments)
     starting = asyncio.create_task(client.start())
@@ -142,7 +142,7 @@ async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_n
 async def test_a_client_that_is_no_member_is_told_the_way_back(site):
     client = await site.client("web")
     directory = client.keys.directory
-    directory.write_papers(replace(directory.read_papers(), token=FILE.tokens.client_invitation))
+    directory.write_credentials(replace(directory.read_credentials(), token=FILE.tokens.client_invitation))
     directory.certificate.write_bytes(b"")
     with pytest.raises(RostraError, match=r"node\.pem: damaged.*no member.*move the directory .*admission away.*new invitation"):
         await client.start()

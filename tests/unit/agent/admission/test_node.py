@@ -63,14 +63,14 @@ async def test_gossip_gets_the_new_key_on_a_server_and_on_a_client(site):
     await site.rotate(SecretKind.GOSSIP_KEY)
     await client.reporter.report()
     assert client.gossip_keys == site.server.gossip_keys == site.secrets.gossip_keys != FILE.heritage.gossip_keys
-    assert client.keys.directory.read_papers().epoch == site.secrets.epoch
+    assert client.keys.directory.read_credentials().epoch == site.secrets.epoch
 
 
 @pytest.mark.ci
 async def test_a_report_needs_the_private_key_of_the_node_besides_its_token(site):
     client, other = await site.client("web"), make_key()
     await client.reporter.report()
-    report = Renew("web", client.keys.public_key().decode(), client.keys.directory.read_papers().token, epoch=1)
+    report = Renew("web", client.keys.public_key().decode(), client.keys.directory.read_credentials().token, epoch=1)
     send = partial(ask, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
     for request in (report, partial(signed, report, other), partial(signed, replace(report, key=public_part(other).decode()), other)):
         with pytest.raises(PermissionDenied, match="another private key"):
@@ -102,7 +102,7 @@ async def test_the_token_of_a_living_node_admits_no_other_key(site):
 
     async def admit(flag, key):
         secret = read_invitation(flag.removeprefix("-invite=")).secret
-        request = partial(signed, Admit(secret, 0, "second", public_part(key).decode(), node.keys.directory.read_papers().token), key)
+        request = partial(signed, Admit(secret, 0, "second", public_part(key).decode(), node.keys.directory.read_credentials().token), key)
         return await ask(f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server, request)
 
     node_in_gossip = member("second", server=True, address="127.0.0.1")
@@ -150,7 +150,7 @@ async def test_a_node_that_was_off_starts_with_a_newer_invitation(site, caplog, 
     node = await site.node("off").start(await site.invitation(for_servers=is_server))
     await node.reporter.report()
     if is_of_0_3:
-        node.keys.directory.write_papers(replace(node.keys.directory.read_papers(), epoch=0, authorities=()))
+        node.keys.directory.write_credentials(replace(node.keys.directory.read_credentials(), epoch=0, authorities=()))
         node.keys.directory.secrets.unlink(missing_ok=True)
     await site.rotate(SecretKind.AUTHORITY)
     await node.start(await site.invitation(for_servers=is_server))
@@ -165,7 +165,7 @@ async def test_the_invitation_of_another_cluster_changes_nothing_and_gets_one_wa
     for _ in range(2):
         await client.reporter.report()
     assert caplog.text.count(reporter.UNKNOWN_FILE) == 1
-    assert client.keys.directory.read_papers().authorities == site.secrets.fingerprints
+    assert client.keys.directory.read_credentials().authorities == site.secrets.fingerprints
 
 
 async def test_the_warning_comes_also_if_the_cluster_of_the_directory_is_gone(tmp_path, caplog, monkeypatch):
@@ -184,7 +184,7 @@ async def test_a_cluster_begins_from_an_exported_file_and_goes_on(tmp_path):
         for name, flag in (("web", await site.invitation()), ("second", await site.invitation(for_servers=True))):
             node = await site.node(name).start(flag)
             await node.reporter.report()
-            assert node.keys.directory.read_papers().authorities == file.heritage.fingerprints
+            assert node.keys.directory.read_credentials().authorities == file.heritage.fingerprints
         await site.rotate(SecretKind.AUTHORITY)
         assert site.server.keys.heritage() == site.secrets
 

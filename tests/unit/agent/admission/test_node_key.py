@@ -173,7 +173,7 @@ async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record
 
 @pytest.mark.ci
 async def test_a_newcomer_stores_the_admission_ports(site):
-    assert (await site.client("web")).keys.directory.read_papers().issuers == (f"127.0.0.1:{site.port}",)
+    assert (await site.client("web")).keys.directory.read_credentials().issuers == (f"127.0.0.1:{site.port}",)
 
 
 def test_the_role_local_is_not_missed_before_it_has_ever_run():
@@ -194,6 +194,6 @@ async def test_a_process_that_waited_with_a_wrong_key_is_told_so_and_starts_with
     await stop(waiting)
     await second.start(KEY, *flags)
     assert second.keys.public_key() == first.keys.public_key()
-    assert second.keys.directory.read_papers().token == first.keys.directory.read_papers().token
+    assert second.keys.directory.read_credentials().token == first.keys.directory.read_credentials().token
     (reason,) = (each.reason for each in caplog.records if "no server has admitted" in each.message)
     assert "-node-key-file" in reason.partition("rostra node remove")[0]

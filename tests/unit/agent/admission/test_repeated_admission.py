@@ -48,7 +48,7 @@ def record(site, name):
 
 
 def copied_request(node, invitation):
-    return Admit(invitation.secret, 0, node.name, node.keys.public_key().decode(), node.keys.directory.read_papers().token)
+    return Admit(invitation.secret, 0, node.name, node.keys.public_key().decode(), node.keys.directory.read_credentials().token)
 
 
 @pytest.mark.parametrize("for_servers", [True, pytest.param(False, marks=pytest.mark.ci)])

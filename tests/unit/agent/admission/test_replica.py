@@ -36,8 +36,10 @@ async def test_neither_the_admission_nor_a_report_gives_a_gossip_key(tmp_path):
         loaded = replica(tmp_path, await site.invitation())
         await enter(loaded, None, Environment(utc_now, asking))
         keys = NodeKeys(loaded.settings)
-        papers = keys.directory.read_papers()
-        report = partial(signed, Renew(papers.node, keys.public_key().decode(), papers.token, epoch=1), keys.directory.key.read_bytes())
+        credentials = keys.directory.read_credentials()
+        report = partial(
+            signed, Renew(credentials.node, keys.public_key().decode(), credentials.token, epoch=1), keys.directory.key.read_bytes()
+        )
         for _ in range(2):
             await asking(f"127.0.0.1:{site.port}", client_context(is_verified=False), NAMES.server, report)
     assert [(each.gossip_keys, each.heritage) for each in answers if each.certificate] == [((), None)] * 3
