@@ -82,7 +82,7 @@ from rostra.common.access.modes import enforces
 from rostra.common.hints import HintReader, read_scope
 from rostra.common.loop.beats import next_beat
 from rostra.common.model.access import MANAGEMENT_POLICY
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.authors import Author, AuthorKind
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.changes import Command
@@ -287,7 +287,7 @@ class CatalogRole:
             leadership=self.leadership,
             leader=LeaderChannel(self._identity, self.leadership, self._connect, self._settings.hold_s),
             datacenters=DatacenterRouter(self._identity, self._gossip, self._connect, self._rng),
-            heritage=self._heritage,
+            cluster_secrets=self._cluster_secrets,
             seal_to=settings.seal_to,
         )
         self.near_writer: CatalogWriter = (
@@ -297,12 +297,12 @@ class CatalogRole:
     def _connect_link(self, link: OutgoingLink, address: str) -> aio.Channel:
         return LinkChannel(link.connect(address), link.member, self.access, self._parts.token_watches)
 
-    def _heritage(self) -> Heritage | None:
+    def _cluster_secrets(self) -> ClusterSecrets | None:
         admission = self._settings.admission
         if admission is None:
             return None
         in_files = self.secrets.in_files if self.secrets is not None else None
-        return self.driver.state.store.access.heritage or in_files or admission.heritage()
+        return self.driver.state.store.access.cluster_secrets or in_files or admission.cluster_secrets()
 
     def _build_subjects(self) -> None:
         parts = self._parts
@@ -534,7 +534,7 @@ class CatalogRole:
 
     def _restored_cluster(self) -> str:
         """The ID of the lost secure cluster whose members this one has restored last; empty if there is none."""
-        secrets = self.driver.state.store.access.heritage
+        secrets = self.driver.state.store.access.cluster_secrets
         return secrets.ancestors[-1] if secrets is not None and secrets.ancestors else ""
 
     async def _report_links(self) -> None:

@@ -47,7 +47,7 @@ def not_back(machine, leader):
     agent, name, state = machine.agent, machine.name, leader.state
     if agent is None or not agent.is_started:
         return f"{name} is not admitted"
-    secrets, record, health = state.access.heritage, state.access.member(name), state.checks.get((name, SERF_HEALTH.lower()))
+    secrets, record, health = state.access.cluster_secrets, state.access.member(name), state.checks.get((name, SERF_HEALTH.lower()))
     if secrets is None or record is None or record.secret_id != agent.token:
         return f"{name} is no member"
     if record.membership is None or record.membership.epoch != secrets.epoch or agent.gossip.keys != secrets.gossip_keys:
@@ -73,9 +73,9 @@ def gain_of(outcast, state):
     name, access = outcast.machine.name, state.access
     if members := [each for each, token in outcast.identities.items() if access.tokens.find(digest(token))]:
         return f"{name} is a member as {members[0]}"
-    if (access.heritage.next_gossip_key or access.heritage.gossip_keys[0]) in outcast.gossip_keys:
+    if (access.cluster_secrets.next_gossip_key or access.cluster_secrets.gossip_keys[0]) in outcast.gossip_keys:
         return f"{name} has the newest gossip key"
-    if outcast.is_stolen and access.heritage.authority_key in outcast.authority_keys:
+    if outcast.is_stolen and access.cluster_secrets.authority_key in outcast.authority_keys:
         return f"{name} has the key of the present CA"
     if any(access.tokens.find(digest(each)) for each in outcast.management_tokens):
         return f"{name} has a valid management token"
@@ -118,7 +118,7 @@ def not_following(replica, leader):
         return ""
     if not process.is_started or (record := access.member(name)) is None or not record.is_edge:
         return f"{name} runs without the record of a replica"
-    if process.material.authorities.decode() != "".join(access.heritage.trusted) or not replica.connects_to(leader.machine):
+    if process.material.authorities.decode() != "".join(access.cluster_secrets.trusted) or not replica.connects_to(leader.machine):
         return f"{name} and the leader do not trust each other by the present CA"
     return (
         f"{name} has not renewed its certificate" if process.material.lifetimes[0].is_due(datetime.fromtimestamp(time.time(), UTC)) else ""

@@ -24,7 +24,7 @@ from rostra.catalog.federation.datacenters import nowhere
 from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients import streams
 from rostra.common.role_clients.access import AccessClient
@@ -52,7 +52,9 @@ HOLD_S = 60.0
 """Generous, so that no call expires on a slow machine. A test of expiry uses ``World.short_hold``."""
 
 
-ADMISSION = AdmissionSettings(fingerprint=b"f", domain="consul.", own_secret="own", heritage=lambda: Heritage("a", "k", (b"g",), "consul."))
+ADMISSION = AdmissionSettings(
+    fingerprint=b"f", domain="consul.", own_secret="own", cluster_secrets=lambda: ClusterSecrets("a", "k", (b"g",), "consul.")
+)
 
 
 class World:
@@ -89,7 +91,7 @@ class World:
             observer=observer, hold_s=hold_s, access=self.access_settings, audit=self.audit_settings, admission=self.admission
         )
         if self.admission is not None:
-            settings = replace(settings, secrets=SecretsSettings(with_new_authority, 3600.0, self.admission.heritage))
+            settings = replace(settings, secrets=SecretsSettings(with_new_authority, 3600.0, self.admission.cluster_secrets))
         settings = replace(settings, first_backup=self.first_backup, agentless=self.agentless)
         self.role = CatalogRole(identity, consensus, gossip, settings, self.connect_elsewhere, random.Random(1))
         if isinstance(channel, InProcessChannel):

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.entry import new_heritage
+from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.keys import with_new_authority
 from rostra.common.admission import cluster_file
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
@@ -22,7 +22,7 @@ from rostra.config.effective import as_text
 from .admitted_node import admitted
 
 Load = Callable[..., Any]
-FILE = ClusterFile("east", ("servers.example:8303",), new_heritage("example."), FirstTokens("for-all", "for-servers", "for-clients"))
+FILE = ClusterFile("east", ("servers.example:8303",), new_cluster_secrets("example."), FirstTokens("for-all", "for-servers", "for-clients"))
 FINGERPRINT = FILE.invite(for_servers=True).fingerprint
 
 

@@ -35,7 +35,7 @@ from rostra.common.files.durable import replace_file
 from rostra.common.files.shared_directory import is_in_consuls
 from rostra.common.model.access_rules import is_identity, is_uuid
 from rostra.common.model.addresses import host_port
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.first_index import NO_BACKUP, Saved
 from rostra.common.net.listening import UNIX
 from rostra.config import Loaded, Settings
@@ -97,10 +97,10 @@ def _locked(settings: Settings) -> Iterator[DataDirectory]:
         held.release()
 
 
-def new_heritage(domain: str) -> Heritage:
+def new_cluster_secrets(domain: str) -> ClusterSecrets:
     """The secrets of a new cluster."""
     authority = new_authority()
-    return Heritage(authority.certificate.decode(), authority.key.decode(), (os.urandom(GOSSIP_KEY_BYTES),), domain)
+    return ClusterSecrets(authority.certificate.decode(), authority.key.decode(), (os.urandom(GOSSIP_KEY_BYTES),), domain)
 
 
 def _refuse_used_directory(settings: Settings) -> None:
@@ -190,12 +190,12 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory,
         log.info("took the secrets from the log in etcd", extra={"epoch": place.secrets.epoch})
 
 
-def _first_secrets(file: ClusterFile) -> Heritage:
+def _first_secrets(file: ClusterFile) -> ClusterSecrets:
     """An empty log continues no other. With the ancestors of an exported file, a restore of their backups would bring no members."""
     return replace(file.heritage, ancestors=())
 
 
-def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: Heritage, cluster_id: str = "") -> None:
+def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: ClusterSecrets, cluster_id: str = "") -> None:
     """The server needs no admission: it has the key of the authority, and stores its record itself."""
     _inherit(keys, secrets, file.datacenter)
     credentials = NodeCredentials(
@@ -219,23 +219,23 @@ async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None,
     """``-init``, or a backup. A process with a key file may only have lost its directory since then, and returns to its server."""
     settings = loaded.settings
     if settings.admission.node_key:
-        heritage, datacenter, backup = _secrets_to_begin_with(loaded)
-        invite = Invite((), heritage.fingerprints[0], "", True, 0, datacenter, heritage.domain)
-        if answer := await Newcomer(settings, invite, environment).recognised(heritage.epoch):
+        cluster_secrets, datacenter, backup = _secrets_to_begin_with(loaded)
+        invite = Invite((), cluster_secrets.fingerprints[0], "", True, 0, datacenter, cluster_secrets.domain)
+        if answer := await Newcomer(settings, invite, environment).recognised(cluster_secrets.epoch):
             _keep_admission(settings, keys, invite, answer)
             return
         await _refuse_second_cluster(settings, environment)
     else:
         await _refuse_second_cluster(settings, environment)
-        heritage, datacenter, backup = _secrets_to_begin_with(loaded)
-    await _begin_cluster(settings, keys, heritage, datacenter, open_log, backup)
+        cluster_secrets, datacenter, backup = _secrets_to_begin_with(loaded)
+    await _begin_cluster(settings, keys, cluster_secrets, datacenter, open_log, backup)
 
 
-def _secrets_to_begin_with(loaded: Loaded) -> tuple[Heritage, str, Saved]:
+def _secrets_to_begin_with(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
     """Also returns the datacenter, and the index and time of the backup."""
     settings = loaded.settings
     if not settings.admission.init_from:
-        return new_heritage(settings.dns.domain), settings.identity.datacenter, NO_BACKUP
+        return new_cluster_secrets(settings.dns.domain), settings.identity.datacenter, NO_BACKUP
     from rostra.agent.admission.from_backup import secrets_in_backup
 
     try:
@@ -247,24 +247,24 @@ def _secrets_to_begin_with(loaded: Loaded) -> tuple[Heritage, str, Saved]:
 
 
 async def _begin_cluster(
-    settings: Settings, keys: NodeKeys, heritage: Heritage, datacenter: str, open_log: OpenLog | None, backup: Saved
+    settings: Settings, keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str, open_log: OpenLog | None, backup: Saved
 ) -> None:
     if open_log is not None:
         async with open_log(datacenter, backup=backup) as reader:
-            await reader.begin_with(heritage)
-    _inherit(keys, heritage, datacenter)
+            await reader.begin_with(cluster_secrets)
+    _inherit(keys, cluster_secrets, datacenter)
     if has_catalogs_directory(settings):
         admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
         replace_file(keys.directory.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
     credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=datacenter,
-        domain=heritage.domain,
+        domain=cluster_secrets.domain,
         is_server=True,
         is_first=True,
         backup_index=backup.last_index,
         backup_time_s=backup.time_s,
-        fingerprint=fingerprint(heritage.authority.encode()),
+        fingerprint=fingerprint(cluster_secrets.authority.encode()),
         token=_new_secret(settings),
         shares_key=bool(settings.admission.node_key),
     )
@@ -273,9 +273,9 @@ async def _begin_cluster(
     log.info("began a cluster: load the management token, then run rostra invite", extra={"file": file})
 
 
-def _inherit(keys: NodeKeys, heritage: Heritage, datacenter: str) -> None:
-    keys.keep_heritage(heritage, CertificateNames.of(datacenter, heritage.domain))
-    keys.keep_gossip_keys(heritage.gossip_keys, is_server=True)
+def _inherit(keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str) -> None:
+    keys.keep_cluster_secrets(cluster_secrets, CertificateNames.of(datacenter, cluster_secrets.domain))
+    keys.keep_gossip_keys(cluster_secrets.gossip_keys, is_server=True)
 
 
 def _address_line(settings: Settings) -> str:

@@ -11,7 +11,7 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 from msgspec import Struct
 
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.connecting.streams import open_streams, write_if_open
 from rostra.errors import PermissionDenied, Unavailable
 
@@ -106,7 +106,7 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     authority: str = ""
     certificate: str = ""
     gossip_keys: tuple[bytes, ...] = ()
-    heritage: Heritage | None = None
+    heritage: ClusterSecrets | None = None
     servers: tuple[str, ...] = ()
     issuers: tuple[str, ...] = ()
     """The admission ports of these servers."""

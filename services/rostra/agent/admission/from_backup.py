@@ -18,7 +18,7 @@ from rostra.agent.tls.authority import fingerprint
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.backup.archive import HEAD_BYTES, ArchiveReader, Meta, description_in, without_spacing
 from rostra.common.files.durable import changing_directory, make_directory
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.first_index import Saved, first_index, recovery_warnings
 from rostra.common.system import sync_file
 from rostra.config import Loaded, Settings
@@ -30,7 +30,7 @@ COPY: Final = "init-from.snap"
 PROGRESS_EVERY_S: Final = 5.0
 
 
-def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str, Saved]:
+def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
     """Verifies the whole backup, and copies it if the catalog uses this directory. Returns its secrets, datacenter, index and time."""
     from rostra.common.backup.sources import open_backup  # only this start pays for it
 
@@ -43,7 +43,7 @@ def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str, Saved]:
         with open_backup(admission.init_from, admission.backup_key_file) as (name, parts):
             log.info("reading the backup", extra={"file": name})
             meta = _store(parts, draft) if keeps_copy else _verify(parts, lambda data: None)
-        heritage = _checked(meta, loaded)
+        cluster_secrets = _checked(meta, loaded)
         if keeps_copy:
             with changing_directory(copy.parent):
                 draft.replace(copy)
@@ -56,7 +56,7 @@ def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str, Saved]:
     index = first_index(wall_s, configured=loaded.settings.first_index, backup=meta.saved)
     for warning in recovery_warnings(meta.saved, wall_s, index):
         log.warning("check the indexes of the recovery", extra={"problem": warning})
-    return heritage, meta.datacenter, meta.saved
+    return cluster_secrets, meta.datacenter, meta.saved
 
 
 def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
@@ -67,7 +67,7 @@ def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
         return None
     meta = _description(copy)
     saved = meta.heritage
-    if credentials.is_first and isinstance(saved, Heritage) and fingerprint(saved.authority.encode()) == credentials.fingerprint:
+    if credentials.is_first and isinstance(saved, ClusterSecrets) and fingerprint(saved.authority.encode()) == credentials.fingerprint:
         return copy, meta.cluster
     copy.unlink()
     return None
@@ -101,8 +101,8 @@ def _verify(parts: Iterator[bytes], write: Callable[[bytes], object]) -> Meta:
     return reader.finish()[0]
 
 
-def _checked(meta: Meta, loaded: Loaded) -> Heritage:
-    if not isinstance(meta.heritage, Heritage):
+def _checked(meta: Meta, loaded: Loaded) -> ClusterSecrets:
+    if not isinstance(meta.heritage, ClusterSecrets):
         raise RostraError(
             "the backup has no authority. If its cluster encrypts its backups, use an encrypted one. Otherwise bootstrap a new cluster, "
             "and run rostra snapshot restore there"

@@ -19,7 +19,7 @@ from rostra.common.admission.directory import NodeCredentials
 from rostra.common.admission.invitation import Invite
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.access import SetSecrets
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.commands import encode_command
 from rostra.common.model.consensus import AttachEvent
 from rostra.common.model.first_index import NO_BACKUP, Saved
@@ -53,7 +53,7 @@ class OutsideLog(Protocol):
 class Place(NamedTuple):
     """What the log gives to a new server."""
 
-    secrets: Heritage
+    secrets: ClusterSecrets
     node_id: str
     """That of the former server with its name; empty if there was none."""
     cluster_id: str
@@ -70,7 +70,7 @@ class LogReader:
         """Whether the log exists. It may be empty."""
         return bool(await self._patiently(lambda: self._log.cluster_id(ASK_S)))
 
-    async def place_for(self, name: str, invite: Invite, *, first_secrets: Heritage | None) -> Place:
+    async def place_for(self, name: str, invite: Invite, *, first_secrets: ClusterSecrets | None) -> Place:
         """Returns when no server with this name has a lease. An empty log gets ``first_secrets``. Without them, the log must exist."""
 
         async def find() -> Place:
@@ -90,7 +90,7 @@ class LogReader:
             )
         return await self._following(find)
 
-    async def begin_with(self, saved: Heritage) -> None:
+    async def begin_with(self, saved: ClusterSecrets) -> None:
         """Gives an empty log the secrets of a backup."""
 
         async def begin() -> None:
@@ -107,10 +107,10 @@ class LogReader:
         if cluster_id not in ("", credentials.cluster_id):
             await self.secrets(credentials)
 
-    async def secrets(self, credentials: NodeCredentials) -> Heritage | None:
+    async def secrets(self, credentials: NodeCredentials) -> ClusterSecrets | None:
         """The present secrets for an admitted server; None if the log is missing or empty."""
 
-        async def find() -> Heritage | None:
+        async def find() -> ClusterSecrets | None:
             found, known = await self._read(None), Known((credentials.fingerprint, *credentials.authorities), credentials.token)
             return None if found.is_empty else secrets_for(found.state.store, known)
 
@@ -119,7 +119,7 @@ class LogReader:
     def _has_lease(self, name: str) -> bool:
         return fold(name) in map(fold, self._log.server_names)
 
-    async def _read(self, first_secrets: Heritage | None) -> Replayed:
+    async def _read(self, first_secrets: ClusterSecrets | None) -> Replayed:
         """Of several servers that find the log empty, one appends its secrets, and all read these."""
         while (found := await replay(self._log.read(ASK_S))).is_empty and first_secrets is not None:
             command = encode_command(SetSecrets(replace(first_secrets, epoch=first_secrets.epoch + 1)), uuid.uuid4().bytes)

@@ -29,7 +29,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.files.durable import make_directory, replace_file
-from rostra.common.model.admission import LINK_HOST, MAX_FORMER, NODE_URI, Heritage, short_fingerprint
+from rostra.common.model.admission import LINK_HOST, MAX_FORMER, NODE_URI, ClusterSecrets, short_fingerprint
 from rostra.config import Settings
 from rostra.errors import ConfigError, RostraError
 from rostra.gossip.storage import PoolStorage
@@ -45,7 +45,7 @@ def new_authority() -> KeyPair:
     return make_authority(utc_now(), AUTHORITY_DAYS, since=AUTHORITY_BEGINS)
 
 
-def with_new_authority(secrets: Heritage) -> Heritage:
+def with_new_authority(secrets: ClusterSecrets) -> ClusterSecrets:
     """The first step of a change. The old key signs the bridge, and is not kept."""
     new = new_authority()
     return replace(
@@ -64,7 +64,7 @@ def is_servers_name(name: str, names: CertificateNames) -> bool:
 
 
 def certify_member(
-    secrets: Heritage,
+    secrets: ClusterSecrets,
     kind: str,
     names: CertificateNames,
     node: str,
@@ -85,7 +85,7 @@ def certify_member(
     return leaf + "".join(secrets.bridges).encode()
 
 
-def certify_link(secrets: Heritage, member: str, key: bytes, lifetime: timedelta, now: datetime) -> bytes:
+def certify_link(secrets: ClusterSecrets, member: str, key: bytes, lifetime: timedelta, now: datetime) -> bytes:
     """Returns the certificate of a link, with the bridges. It is valid only for client authentication, and names no agent or address."""
     leaf = certify(_signer(secrets), "cli", read_public_key(key), now, lifetime, [LINK_HOST], uri=NODE_URI + member)
     return leaf + "".join(secrets.bridges).encode()
@@ -126,7 +126,7 @@ class NodeKeys:
         except (FileNotFoundError, ValueError):
             return ""
 
-    def keep_heritage(self, secrets: Heritage, names: CertificateNames, address: str = "") -> None:
+    def keep_cluster_secrets(self, secrets: ClusterSecrets, names: CertificateNames, address: str = "") -> None:
         """Stores the secrets of a server, and what follows from them. The gossip keys in use are those of ``keep_gossip_keys``."""
         make_directory(self.directory.path)
         _keep(self.directory.secrets, msgspec.json.encode(secrets))
@@ -178,7 +178,7 @@ class NodeKeys:
         for pool in ("lan", "wan") if is_server else ("lan",):
             PoolStorage(self.directory.data / "gossip", pool).save_keys(keys)
 
-    def heritage(self) -> Heritage:
+    def cluster_secrets(self) -> ClusterSecrets:
         """Raises ``RostraError`` instead of ``OSError``: a backup without it could not bring the clients back."""
         try:
             stored = self._stored()
@@ -186,18 +186,18 @@ class NodeKeys:
         except OSError as error:
             raise RostraError(f"{error.filename}: {error.strerror}") from None
 
-    def _stored(self) -> Heritage:
+    def _stored(self) -> ClusterSecrets:
         """A server that version 0.3 has admitted has only the files of the authority at first."""
         try:
-            return msgspec.json.decode(self.directory.secrets.read_bytes(), type=Heritage)
+            return msgspec.json.decode(self.directory.secrets.read_bytes(), type=ClusterSecrets)
         except FileNotFoundError:
             authority = self.authority()
-            return Heritage(authority.certificate.decode(), authority.key.decode(), (), self._settings.dns.domain)
+            return ClusterSecrets(authority.certificate.decode(), authority.key.decode(), (), self._settings.dns.domain)
         except (ValueError, msgspec.DecodeError):
             raise RostraError(f"{self.directory.secrets} is damaged: restart this server, or copy it from another server") from None
 
 
-def _signer(secrets: Heritage) -> KeyPair:
+def _signer(secrets: ClusterSecrets) -> KeyPair:
     return KeyPair(secrets.authority.encode(), secrets.authority_key.encode())
 
 

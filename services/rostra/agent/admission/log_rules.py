@@ -9,7 +9,7 @@ from rostra.catalog.acl.first_token import has_begun
 from rostra.catalog.cluster.admitted import is_admitted_server
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.access import digest
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.errors import Conflict
 
@@ -23,9 +23,9 @@ class Known(NamedTuple):
     """The secret of its invitation or its record. The log keeps only the last authorities, so an old file is recognised by this."""
 
 
-def secrets_for(store: Store, known: Known) -> Heritage:
+def secrets_for(store: Store, known: Known) -> ClusterSecrets:
     """The secrets in a log that is not empty. Raises ``Conflict`` unless it is the log of the known cluster."""
-    secrets = store.access.heritage
+    secrets = store.access.cluster_secrets
     if secrets is None:
         raise Conflict("it is the log of a cluster that did not begin with rostra init: choose another etcd.prefix")
     if not set(secrets.fingerprints) & set(known.fingerprints) and store.access.tokens.find(digest(known.token)) is None:
@@ -33,9 +33,9 @@ def secrets_for(store: Store, known: Known) -> Heritage:
     return secrets
 
 
-def require_unused(store: Store, saved: Heritage) -> None:
+def require_unused(store: Store, saved: ClusterSecrets) -> None:
     """For a start from a backup. Raises ``Conflict`` unless the log has only the backup's secrets, which an interrupted start leaves."""
-    secrets = store.access.heritage
+    secrets = store.access.cluster_secrets
     if secrets is None or secrets.authority != saved.authority or has_begun(store):
         raise Conflict(
             "it has a cluster already, and a backup bootstraps a new one. To join that cluster, start with its cluster.json. To replace "

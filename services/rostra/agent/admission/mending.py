@@ -27,7 +27,7 @@ from rostra.agent.tls.authority import fingerprint, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.directory import NodeCredentials
 from rostra.common.files.durable import replace_file
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.net.client_tls import client_context
 from rostra.config import Settings
 from rostra.errors import ConfigError, PermissionDenied, RostraError, Unavailable
@@ -128,13 +128,13 @@ class Mending:
             gossip_keys = secrets.gossip_keys
             if self._directory.certificate in damaged:
                 self._directory.certificate.unlink(missing_ok=True)
-            self._keys.keep_heritage(
+            self._keys.keep_cluster_secrets(
                 secrets, CertificateNames.of(credentials.datacenter, credentials.domain), self._settings.addresses.advertise
             )
         for file in self._damaged_keyrings():
             PoolStorage(file.parent, file.stem).save_keys(gossip_keys)
 
-    def _own_secrets(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> Heritage | None:
+    def _own_secrets(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> ClusterSecrets | None:
         """The secrets of a server from its whole files; None if these are not enough. A lone server has nobody to ask."""
         directory = self._directory
         has_keyring = "gossip" in self._settings.roles.run and directory.data / "gossip" / "lan.keyring" not in damaged
@@ -146,7 +146,7 @@ class Mending:
             authority, *former = _certificates(directory.authority.read_bytes())
             bridges = () if directory.certificate in damaged else tuple(_certificates(directory.certificate.read_bytes())[1:])
             key = directory.authority_key.read_text()
-            secrets = Heritage(authority, key, (), credentials.domain, 0, tuple(former), bridges, trusts_former=bool(former))
+            secrets = ClusterSecrets(authority, key, (), credentials.domain, 0, tuple(former), bridges, trusts_former=bool(former))
         if not secrets.epoch and has_keyring:  # the files decide until the log has the secrets
             secrets = msgspec.structs.replace(secrets, gossip_keys=self._keys.gossip_keys())
         return secrets if secrets.gossip_keys or not self._damaged_keyrings() else None
@@ -234,5 +234,5 @@ def _certificates(data: bytes) -> list[str]:
     return found
 
 
-def _secrets(data: bytes) -> Heritage:
-    return msgspec.json.decode(data, type=Heritage)
+def _secrets(data: bytes) -> ClusterSecrets:
+    return msgspec.json.decode(data, type=ClusterSecrets)

@@ -17,7 +17,7 @@ from rostra.common.files.disk_threads import on_disk
 from rostra.common.listener.failed_logins import FailureLimit
 from rostra.common.model.access import Membership
 from rostra.common.model.addresses import host_port
-from rostra.common.model.admission import Heritage, issuer_of
+from rostra.common.model.admission import ClusterSecrets, issuer_of
 from rostra.common.model.servers import server_address
 from rostra.common.rpc.caller import CLIENT
 from rostra.config.admission import HOST_NAME
@@ -133,7 +133,7 @@ class Office:
         has_key = is_signed(request, own_key)
         if request.quiet and has_key and request.key.encode() == own_key:
             # A process of this server. The log may be out of reach until that process has the secrets of these files.
-            stored = await on_disk(self._keys.heritage)
+            stored = await on_disk(self._keys.cluster_secrets)
             if stored.epoch > report.epoch:
                 return replace(self._with_servers(Answer(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
         known, secrets = await reports.take(
@@ -158,14 +158,14 @@ class Office:
             return answer
         return replace(answer, epoch=secrets.epoch, authorities=secrets.fingerprints, cluster=reports.cluster)
 
-    def _for_client(self, secrets: Heritage, request: Admit | Renew, address: str, *, is_edge: bool) -> Answer:
+    def _for_client(self, secrets: ClusterSecrets, request: Admit | Renew, address: str, *, is_edge: bool) -> Answer:
         keys = self._keys
         chain = certify_member(secrets, "client", self._names, request.node, request.key.encode(), address, keys.lifetime, keys.date())
         trusted = "".join(secrets.trusted)
         gossip_keys = () if is_edge else secrets.gossip_keys
         return self._with_servers(Answer(authority=trusted, certificate=chain.decode(), gossip_keys=gossip_keys))
 
-    def _for_link(self, secrets: Heritage, member: str, key: str) -> Answer:
+    def _for_link(self, secrets: ClusterSecrets, member: str, key: str) -> Answer:
         chain = certify_link(secrets, member, key.encode(), self._keys.lifetime, self._keys.date())
         return self._with_servers(Answer(authority="".join(secrets.trusted), certificate=chain.decode(), member=member), for_link=True)
 
@@ -185,7 +185,7 @@ class Office:
         """From the files, because the certificate of this port follows them."""
         if self._catalog.reports is None:
             return self._keys.directory.authority.read_text()
-        secrets = self._keys.heritage()
+        secrets = self._keys.cluster_secrets()
         return "".join((secrets.authority, *secrets.former_authorities))
 
     async def _auto_encrypt(self, request: Renew) -> Answer:

@@ -27,7 +27,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.directory import NodeCredentials
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
-from rostra.common.model.admission import BEGUN_ANEW, Heritage, epoch_of, issuer_of
+from rostra.common.model.admission import BEGUN_ANEW, ClusterSecrets, epoch_of, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import CLUSTER_TAG, EXPECT_TAG, FIRST_START_S
@@ -233,7 +233,7 @@ class Reporter:
         """A server without a record gets no secrets at the admission port. With old secrets it cannot store one either, because it
         must meet the other servers first."""
 
-        async def read(open_log: OpenLog) -> Heritage | None:
+        async def read(open_log: OpenLog) -> ClusterSecrets | None:
             async with open_log(self._identity.datacenter) as reader:
                 return await reader.secrets(await on_disk(self._credentials))
 
@@ -354,7 +354,7 @@ class Reporter:
             takes = is_due or (answer.epoch > 0 and not has_same_terms(before.chain, answer.certificate.encode()))
             await on_disk(self._keys.keep_answer, answer.certificate if takes else "", answer.authority)
         elif answer.heritage is not None:
-            await on_disk(self._keys.keep_heritage, answer.heritage, self._names, self._address)
+            await on_disk(self._keys.keep_cluster_secrets, answer.heritage, self._names, self._address)
         elif answer.epoch:
             raise Unavailable("the log does not say yet that this node is a server")
         await self._load()

@@ -28,7 +28,7 @@ def build_admission_port(process: ProcessContext, catalog: CatalogRole) -> Catal
 
 def secrets_settings(settings: Settings) -> SecretsSettings:
     """For the catalog of an admitted server."""
-    return SecretsSettings(with_new_authority, settings.admission.certificate_lifetime_s, NodeKeys(settings).heritage)
+    return SecretsSettings(with_new_authority, settings.admission.certificate_lifetime_s, NodeKeys(settings).cluster_secrets)
 
 
 def admission_settings(settings: Settings) -> AdmissionSettings:
@@ -40,7 +40,7 @@ def admission_settings(settings: Settings) -> AdmissionSettings:
         fingerprint=credentials.fingerprint,
         domain=credentials.domain,
         own_secret=credentials.token,
-        heritage=keys.heritage,
+        cluster_secrets=keys.cluster_secrets,
         own_key=key_digest(read_public_key(keys.public_key())),
         credential_lifetime_ns=round(settings.admission.credential_lifetime_s * 1e9),
         named_ports=tuple(filter(host_name, settings.admission.known_ports)),

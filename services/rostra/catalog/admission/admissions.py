@@ -45,7 +45,7 @@ from rostra.common.model.access import (
 )
 from rostra.common.model.access_rules import is_identity, is_uuid
 from rostra.common.model.addresses import same_host
-from rostra.common.model.admission import Heritage, fingerprint_of, issuer_of, node_accessor
+from rostra.common.model.admission import ClusterSecrets, fingerprint_of, issuer_of, node_accessor
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import Member, MemberStatus
@@ -75,7 +75,7 @@ class AdmissionSettings(Struct, frozen=True, kw_only=True):
     fingerprint: bytes
     domain: str
     own_secret: str
-    heritage: Callable[[], Heritage]
+    cluster_secrets: Callable[[], ClusterSecrets]
     own_key: bytes = b""
     credential_lifetime_ns: int = 30 * 86400 * SECOND_NS
     named_ports: tuple[str, ...] = ()
@@ -149,7 +149,7 @@ class Admissions:
         that begins from it has restored nothing."""
         tokens = FirstTokens(management, await self._secret_for_files(for_servers=True), await self._secret_for_files(for_servers=False))
         addresses = tuple(issuer.address for server in self.servers() if (issuer := issuer_of(server)))
-        secrets = self._store.access.heritage
+        secrets = self._store.access.cluster_secrets
         assert secrets is not None
         return ClusterFile(self._parts.identity.datacenter, addresses, replace(secrets, ancestors=()), tokens)
 
@@ -259,7 +259,7 @@ class Admissions:
     @property
     def _fingerprint(self) -> bytes:
         """That of the present CA."""
-        secrets = self._store.access.heritage
+        secrets = self._store.access.cluster_secrets
         return fingerprint_of(secrets.authority) if secrets and secrets.former_authorities else self._settings.fingerprint
 
     async def use_invitation(self, command: AdmitNode) -> int:
@@ -294,7 +294,7 @@ class Admissions:
         if old is None or old.secret_id != settings.own_secret:
             own = Membership(is_server=True, key=settings.own_key, address=identity.address)
             return AdmitNode(self._token(identity.name, settings.own_secret, BY_AUTHORITY, own), "", old.modify_index if old else 0)
-        if store.access.heritage is None or (old.membership is not None and old.membership.is_server):
+        if store.access.cluster_secrets is None or (old.membership is not None and old.membership.is_server):
             return None
         known = membership_of(store, old)
         own = replace(known, is_server=True, key=known.key or settings.own_key, address=known.address or identity.address)
@@ -316,7 +316,7 @@ class Admissions:
             node_identities=(NodeIdentity(node, self._parts.identity.datacenter),),
             templated_policies=(TemplatedPolicy(DNS),),
             is_local=True,
-            membership=None if self._store.access.heritage is None else replace(membership, renewed_ns=self._clock_ns()),
+            membership=None if self._store.access.cluster_secrets is None else replace(membership, renewed_ns=self._clock_ns()),
         )
 
     def valid_invitation(self, secret: str, expires_s: int) -> tuple[str, Invitation]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from rostra.common.backup.schedule import SEAL_TAG, report_in, saves_only_by_clock, short_key
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.members import Member
 from rostra.common.model.processes import down_roles
 from rostra.common.role_clients.secrets import SavingServer
@@ -35,7 +35,7 @@ def saving_servers(living: Iterable[Member], mark: str) -> list[SavingServer]:
     return found
 
 
-def with_backup_key(secrets: Heritage, key: str, servers: Sequence[SavingServer]) -> Heritage:
+def with_backup_key(secrets: ClusterSecrets, key: str, servers: Sequence[SavingServer]) -> ClusterSecrets:
     """Raises ``Conflict`` if the setting of a server would keep another key in use."""
     from rostra.common.backup.seal import public_key  # only this change pays for it
 

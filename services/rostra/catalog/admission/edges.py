@@ -46,7 +46,7 @@ def require_kind(terms: Invitation, *, is_edge: bool) -> None:
 
 def require_place(store: Store, name: str) -> None:
     """Raises unless a replica can have a record with this name. Its token could write a node of that name, so it replaces nothing."""
-    if store.access.heritage is None:
+    if store.access.cluster_secrets is None:
         raise Unavailable("the leader has not stored the secrets yet; replicas need version 0.6 on all servers")
     if store.access.member(name) is not None or fold(name) in store.nodes:
         raise PermissionDenied(f"a member or a node has the name {name}, and a replica replaces none")

@@ -49,7 +49,7 @@ async def access_holders(access: AccessTables, caller: str) -> list[Holder]:
     texts = {**TEMPLATES, **{key: each.rules for key, each in access.policies.items()}}
     strong = await asyncio.to_thread(lambda: {key for key, text in texts.items() if _reveals(text)})
     strong |= {key for key, role in access.roles.items() if _links_to(role, strong)}
-    secrets, now_ns, found = access.heritage, time.time_ns(), []
+    secrets, now_ns, found = access.cluster_secrets, time.time_ns(), []
     assert secrets is not None
     async for token in in_slices(list(access.tokens)):
         if token.accessor_id == caller or token.is_expired(now_ns):

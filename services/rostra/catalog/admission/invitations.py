@@ -6,7 +6,7 @@ from typing import Final
 
 from rostra.catalog.store.access_tables import AccessTables
 from rostra.common.model.access import AdmitNode, Token
-from rostra.common.model.admission import MAX_FORMER, Heritage, short_fingerprint
+from rostra.common.model.admission import MAX_FORMER, ClusterSecrets, short_fingerprint
 
 _CA: Final = ", CA "
 
@@ -27,7 +27,7 @@ def invitation_of_files(access: AccessTables, *, for_servers: bool) -> Token | N
     return next((each for each in lasting if each.description.partition(_CA)[0] == wanted), None)
 
 
-def changes_left(invitation: Token, secrets: Heritage) -> int:
+def changes_left(invitation: Token, secrets: ClusterSecrets) -> int:
     """How many further changes of the CA the text survives; -1: it is outdated. An invitation that names no CA counts as one of the
     first CA, which may be gone once the list of former ones is full."""
     known, named = [short_fingerprint(each) for each in secrets.fingerprints], invitation.description.partition(_CA)[2]

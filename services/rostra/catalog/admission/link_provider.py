@@ -165,7 +165,7 @@ class LinkProvider:
         """Raises unless this cluster can have a link with this name, in addition to the ``taken`` ones."""
         if self._parts.access.is_open:
             raise Conflict("the provider cannot enforce a link's policies: set acl.default_policy to deny, and disable report mode")
-        if self._access.heritage is None:
+        if self._access.cluster_secrets is None:
             raise Unavailable("the leader has not stored the secrets yet; links need version 0.7 on all servers")
         member = LINK_PREFIX + name
         old = self._access.member(member)

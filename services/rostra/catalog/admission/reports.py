@@ -15,7 +15,7 @@ from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.access_tables import member_name
 from rostra.catalog.store.store import fold
 from rostra.common.model.access import AccessKind, Membership, NoteMember, RemoveAccess, Token, digest
-from rostra.common.model.admission import BEGUN_ANEW, HEARTBEAT_S, Heritage
+from rostra.common.model.admission import BEGUN_ANEW, HEARTBEAT_S, ClusterSecrets
 from rostra.common.model.cluster_ids import is_renamed
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.servers import cluster_tag
@@ -36,15 +36,15 @@ class Reports:
         """The short ID of this cluster."""
         return cluster_tag(self._parts.driver.cluster_id)
 
-    def secrets(self) -> Heritage:
+    def secrets(self) -> ClusterSecrets:
         """Those of the log, and until it has some, those in the files."""
-        heritage = self._parts.heritage()
-        assert heritage is not None
-        return heritage
+        cluster_secrets = self._parts.cluster_secrets()
+        assert cluster_secrets is not None
+        return cluster_secrets
 
     async def take(
         self, node: str, secret: str, report: Membership, *, is_signed: bool, is_quiet: bool = False, member_of: str = ""
-    ) -> tuple[Membership, Heritage | None]:
+    ) -> tuple[Membership, ClusterSecrets | None]:
         """Returns the stored membership, and the secrets of the log. ``report`` has what the node says of itself. Raises
         ``PermissionDenied`` unless the secret and the key are those of the admitted node with this name. ``is_signed``: the node has
         proved that it holds the key, which a client of version 0.3 cannot. ``is_quiet``: the record stays as it is. ``member_of``
@@ -52,9 +52,9 @@ class Reports:
         await FreshReads(self._parts).wait(Consistency.DEFAULT)
         store = self._parts.driver.state.store
         # Read together, so that a node never gets secrets that were made after its removal.
-        token, heritage = store.access.member(node), store.access.heritage
+        token, cluster_secrets = store.access.member(node), store.access.cluster_secrets
         if token is not None and token.is_link:
-            return await self._take_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), heritage
+            return await self._take_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), cluster_secrets
         if token is None and not secret and self._is_new_to(member_of):  # only links send no secret, and a refusal empties their caches
             raise Unavailable(BEGUN_ANEW)
         if token is None or not member_name(token) or digest(token.secret_id) != digest(secret):
@@ -63,17 +63,17 @@ class Reports:
         known = token.membership or Membership()
         if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):
             raise PermissionDenied(f"{node} was admitted with another private key, or its agent was set back to version 0.3")
-        if heritage is not None and not is_quiet:
+        if cluster_secrets is not None and not is_quiet:
             new = replace(
                 report,
                 is_server=known.is_server,  # a server writes this itself, so it is never inferred
                 is_edge=known.is_edge,
                 invitation_id=membership_of(store, token).invitation_id,
                 renewed_ns=time.time_ns(),
-                epoch=report.epoch if report.fetches_keys else heritage.epoch,  # version 0.3 does not confirm what it gets
+                epoch=report.epoch if report.fetches_keys else cluster_secrets.epoch,  # version 0.3 does not confirm what it gets
             )
             await self._parts.writes.write(NoteMember(token.accessor_id, token.create_index, new))
-        return known, heritage
+        return known, cluster_secrets
 
     async def sign_off(self, name: str) -> None:
         """Removes the record of a replica that ``take`` has authenticated. The command is that of an expiry, so it needs no new level."""
@@ -98,7 +98,7 @@ class Reports:
             return False
         if not member_of:
             return any(awaits_restore(server.tags) for server in self._members.members.values())
-        secrets = self._parts.driver.state.store.access.heritage
+        secrets = self._parts.driver.state.store.access.cluster_secrets
         return member_of not in (self.cluster, *map(cluster_tag, secrets.ancestors if secrets else ()))
 
     def own_address(self, node: str, advertised: str, host: str) -> str:

@@ -82,7 +82,7 @@ class RollCall:
             troubles.clear("stranger", source=self)
             return
         access = state.store.access
-        present = (leadership.term, state.topics.of(NODES), access.tokens.member_changes, access.heritage is None)
+        present = (leadership.term, state.topics.of(NODES), access.tokens.member_changes, access.cluster_secrets is None)
         if present != self._compared or self._ended or self._next_end_ns <= state.time_ns:
             await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
             self._members.compare_all()

@@ -20,7 +20,7 @@ from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.access import SetSecrets
-from rostra.common.model.admission import EPOCH_TAG, Heritage, is_before_reports
+from rostra.common.model.admission import EPOCH_TAG, ClusterSecrets, is_before_reports
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server
@@ -48,9 +48,9 @@ _WAITING: Final = Gauge("rostra_secrets_waiting_nodes", "On the leader, the node
 class SecretsSettings(Struct, frozen=True):
     """``with_new_authority`` takes the first step of a change of the authority. ``on_disk`` reads the secrets in this server's files."""
 
-    with_new_authority: Callable[[Heritage], Heritage]
+    with_new_authority: Callable[[ClusterSecrets], ClusterSecrets]
     certificate_lifetime_s: float
-    on_disk: Callable[[], Heritage]
+    on_disk: Callable[[], ClusterSecrets]
 
 
 class SecretsKeeper:
@@ -60,7 +60,7 @@ class SecretsKeeper:
         self, parts: CatalogParts, members: MemberTracker, consensus: ConsensusClient, gossip: GossipClient, settings: SecretsSettings
     ) -> None:
         self.settings = settings
-        self.in_files: Heritage | None = None
+        self.in_files: ClusterSecrets | None = None
         """The secrets in this server's files, kept fresh while the log has none. None: they could not be read."""
         with suppress(RostraError):
             self.in_files = settings.on_disk()
@@ -76,12 +76,12 @@ class SecretsKeeper:
         """Gossip keys, and the clients of version 0.3 that have them."""
         self._step_since = (0, 0.0)
         self._patience = Patience(settings.certificate_lifetime_s / 2)
-        self._lost: Heritage | None = None
+        self._lost: ClusterSecrets | None = None
         """Secrets that the log has lost, until it has them again."""
 
     @property
-    def present(self) -> Heritage | None:
-        return self._parts.driver.state.store.access.heritage
+    def present(self) -> ClusterSecrets | None:
+        return self._parts.driver.state.store.access.cluster_secrets
 
     def why_none(self) -> str:
         """Why the log has no secrets."""
@@ -116,7 +116,7 @@ class SecretsKeeper:
         record = self._parts.driver.state.store.access.member(name)
         return None if record is None else record.membership.epoch if record.membership else 0
 
-    async def write(self, secrets: Heritage) -> int:
+    async def write(self, secrets: ClusterSecrets) -> int:
         """Stores the secrets that follow those of their epoch. Returns the log index. Raises ``Conflict`` if others were quicker."""
         index = await self._parts.writes.write(SetSecrets(replace(secrets, epoch=secrets.epoch + 1)))
         steps = {"gossip_step": gossip_step(secrets), "authority_step": int(secrets.trusts_former)}

@@ -31,7 +31,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_TOKEN, RESERVED, Token
 from rostra.common.model.access_rules import is_uuid
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server
@@ -133,7 +133,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
     @in_any_datacenter(SecretsServiceStub)
     async def GetRecoveryMark(self, request: secrets_pb2.GetRecoveryMarkRequest, context: Any) -> Any:
         (await self._fresh_caller(request.header)).require(Resource.NODE, Level.READ, self._parts.identity.name)
-        secrets = self._parts.heritage()
+        secrets = self._parts.cluster_secrets()
         return secrets_pb2.GetRecoveryMarkResponse(mark=recovery_mark(self._parts), backup_key=secrets.seal_to if secrets else "")
 
     @in_any_datacenter(SecretsServiceStub)
@@ -204,7 +204,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
 
     def _is_for_leader(self) -> bool:
         """Without secrets, the leader may be too old to answer."""
-        return self._state.store.access.heritage is not None and not self._leader.is_here
+        return self._state.store.access.cluster_secrets is not None and not self._leader.is_here
 
     async def _at_leader(self, method: str, request: Any, context: Any) -> Any:
         stub = SecretsServiceStub(await self._leader.get())
@@ -214,7 +214,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         finally:
             CLIENT.reset(before)
 
-    def _secrets(self) -> tuple[SecretsKeeper, Heritage]:
+    def _secrets(self) -> tuple[SecretsKeeper, ClusterSecrets]:
         """Raises ``Conflict`` if the log has none."""
         if self._keeper is None:
             raise Conflict(NOT_ADMITTING)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from rostra.catalog.cluster.admitted import is_stranger
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.access import Membership
-from rostra.common.model.admission import Heritage, is_before_reports
+from rostra.common.model.admission import ClusterSecrets, is_before_reports
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.gossip import KeyAction
@@ -25,14 +25,14 @@ MAX_KEYS: Final = 16
 """For single steps. A client of version 0.3 lists its keys in one packet."""
 
 
-def with_new_key(secrets: Heritage, key: bytes) -> Heritage:
+def with_new_key(secrets: ClusterSecrets, key: bytes) -> ClusterSecrets:
     """Begins a change of the gossip key. The key of a change under way is given up, at once if nobody encrypts with it yet."""
     primary, *others = secrets.gossip_keys
     kept = (each for each in others if each != secrets.next_gossip_key)
     return replace(secrets, gossip_keys=(primary, *kept, key), next_gossip_key=key)
 
 
-def with_single_step(secrets: Heritage, action: KeyAction, key: bytes, followers: Sequence[Follower]) -> Heritage:
+def with_single_step(secrets: ClusterSecrets, action: KeyAction, key: bytes, followers: Sequence[Follower]) -> ClusterSecrets:
     """Installs, uses or removes one key. Raises ``Conflict`` if that could cut off a member."""
     keys, others = secrets.gossip_keys, tuple(each for each in secrets.gossip_keys if each != key)
     if len(key) not in KEY_SIZES:
@@ -53,12 +53,12 @@ def with_single_step(secrets: Heritage, action: KeyAction, key: bytes, followers
     return replace(secrets, gossip_keys=new)
 
 
-def gossip_step(secrets: Heritage) -> int:
+def gossip_step(secrets: ClusterSecrets) -> int:
     """As in secrets.proto."""
     return 0 if not secrets.next_gossip_key else 2 if secrets.gossip_keys[0] == secrets.next_gossip_key else 1
 
 
-def next_step(secrets: Heritage, followers: Sequence[Follower]) -> Heritage:
+def next_step(secrets: ClusterSecrets, followers: Sequence[Follower]) -> ClusterSecrets:
     """Advances each change whose present step all have taken. The two changes do not wait for each other."""
     key = secrets.next_gossip_key
     if key and all(each.has_keys for each in followers):
@@ -78,7 +78,7 @@ def followers_of(
 
     A node also lives while the catalog says so, because the gossip of a new leader may not know it yet. A stranger under the name
     of a member that is off would hold up the very change that shuts it out."""
-    secrets = store.access.heritage
+    secrets = store.access.cluster_secrets
     assert secrets is not None
     known = {fold(each.name): each for each in members.values()}
     alive = {fold(each.name): each.name for each in members.values() if each.status is MemberStatus.ALIVE and not is_stranger(store, each)}

@@ -101,7 +101,8 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
             return False
         access = self._state.store.access
         token = access.tokens.get(caller.accessor_id.lower()) if caller.accessor_id != ANONYMOUS_TOKEN else None
-        is_replica = token is not None and (token.is_replica or access.heritage is None)  # only a secure cluster records its replicas
+        # only a secure cluster records its replicas
+        is_replica = token is not None and (token.is_replica or access.cluster_secrets is None)
         return is_replica or caller.permissions.allows(Resource.NODE, Level.WRITE, VIRTUAL_PREFIX)
 
     async def _at_leader(self, method: str, kind: str, request: Any, response_type: Any, attempt_s: float) -> Any:

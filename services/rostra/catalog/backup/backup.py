@@ -27,7 +27,7 @@ from rostra.common.backup.reader import SnapshotReader, Tally
 from rostra.common.backup.records import DeletedKey, Record
 from rostra.common.model.access import AccessRecord
 from rostra.common.model.access_rules import level_of_record
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import SERF_HEALTH, Check, CoordinateUpdate, Node, RestorePart
 from rostra.common.model.commands import level_of_fields
 from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyValue
@@ -62,12 +62,12 @@ class Backup:
         datacenter: str,
         *,
         in_consuls_format: bool = False,
-        heritage: Heritage | None = None,
+        cluster_secrets: ClusterSecrets | None = None,
         saved_at: int = 0,
     ) -> None:
         self.index = state.applied_index
         moment = datetime.fromtimestamp(state.date_ns / 1e9, UTC)
-        secrets = state.store.access.heritage
+        secrets = state.store.access.cluster_secrets
         self._meta = Meta(
             id=f"{state.applied_term}-{state.applied_index}-{state.date_ns // 10**6}",
             cluster=cluster_id,
@@ -76,7 +76,7 @@ class Backup:
             term=state.applied_term,
             time=moment.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
             software=f"rostra {VERSION}",
-            heritage=heritage or UNSET,
+            heritage=cluster_secrets or UNSET,
             ancestors=(*state.ancestors, *(secrets.ancestors if secrets else ())) or UNSET,
             saved_at=saved_at or UNSET,
         )

@@ -71,9 +71,9 @@ class FirstRestore:
         parts, driver = self._parts, self._parts.driver
         await parts.reads.wait_until_fresh(Consistency.DEFAULT)
         # The token of admin.env must exist first: the file closes the bootstrap.
-        while (heritage := driver.state.store.access.heritage) is None or ONLY not in driver.state.store.access.bootstraps:
+        while (cluster_secrets := driver.state.store.access.cluster_secrets) is None or ONLY not in driver.state.store.access.bootstraps:
             await driver.publications.changed((ACCESS_TOPIC,))
-        if self._cluster in heritage.ancestors:
+        if self._cluster in cluster_secrets.ancestors:
             return
         steps = restore(self._chunks(), lambda: driver.state, parts.writes.write, admitting_of(parts), jump=Jump.UNLESS_CLEAR)
         async with aclosing(steps):

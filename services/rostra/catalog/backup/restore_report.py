@@ -16,7 +16,7 @@ from rostra.common.backup.reader import MAX_LISTED
 from rostra.common.backup.records import REVIVABLE, Finding, TokenChange, finding, shown
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import RESERVED, AccessRecord, Policy, Role, Token
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import RestoreTerms
 from rostra.common.model.links import ClusterLink
 
@@ -31,15 +31,16 @@ OWN_CLUSTER: Final = "Its clients need a new invitation. To keep them, bootstrap
 
 
 class TrustReport:
-    """``heritage`` has the secrets before the restore. Without ``is_guarded``, an older server has prevented ``terms``. After ``compare``,
-    ``tokens`` has the management tokens first, and members and invitations last. ``findings`` has the other records of access control."""
+    """``cluster_secrets`` has the secrets before the restore. Without ``is_guarded``, an older server has prevented ``terms``. After
+    ``compare``, ``tokens`` has the management tokens first, and members and invitations last. ``findings`` has the other records of access
+    control."""
 
-    def __init__(self, terms: RestoreTerms, heritage: Heritage, *, is_guarded: bool) -> None:
+    def __init__(self, terms: RestoreTerms, cluster_secrets: ClusterSecrets, *, is_guarded: bool) -> None:
         self.tokens: list[TokenChange] = []
         self.findings: list[Finding] = []
         self.warnings: list[str] = []
         self._terms = terms
-        self._origin = origin_of(terms, heritage)
+        self._origin = origin_of(terms, cluster_secrets)
         self._is_guarded = is_guarded
         self._ordinary: Counter[str] = Counter()
         self._ranks: tuple[list[TokenChange], ...] = ([], [], [])

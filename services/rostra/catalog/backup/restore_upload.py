@@ -40,7 +40,7 @@ from rostra.common.backup.records import Restored, RestoreProgress, advised_firs
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.loop.time_slices import TimeSlice, in_slices
 from rostra.common.model.access import AccessRecord, Policy, Token
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import RestorePart, RestoreTerms, Revived
 from rostra.common.model.first_index import LEAP, is_clear_of
 from rostra.common.model.topics import ACCESS_TOPIC
@@ -69,7 +69,7 @@ class Admitting(NamedTuple):
     that takes too long."""
 
     terms: RestoreTerms
-    heritage: Heritage
+    cluster_secrets: ClusterSecrets
     has_secrets: Callable[[], Awaitable[None]]
 
 
@@ -80,11 +80,11 @@ def admitting_of(parts: CatalogParts, caller: str = "", *, revives_tokens: bool 
         """The leader of a new cluster stores them within a second."""
         with suppress(TimeoutError):
             async with asyncio.timeout(HOLD_S):
-                while parts.driver.state.store.access.heritage is None:
+                while parts.driver.state.store.access.cluster_secrets is None:
                     await parts.driver.publications.changed((ACCESS_TOPIC,))
 
-    terms, heritage = RestoreTerms(parts.driver.cluster_id, caller=caller, revives_tokens=revives_tokens), parts.heritage()
-    return None if heritage is None else Admitting(terms, heritage, has_secrets)
+    terms, cluster_secrets = RestoreTerms(parts.driver.cluster_id, caller=caller, revives_tokens=revives_tokens), parts.cluster_secrets()
+    return None if cluster_secrets is None else Admitting(terms, cluster_secrets, has_secrets)
 
 
 async def restore(
@@ -108,7 +108,7 @@ async def restore(
         terms, origin = None, None
         if admitting is not None:
             terms = replace(_terms(admitting, reader.meta), revived=by_id(revived))
-            origin = origin_of(terms, state().store.access.heritage or admitting.heritage)
+            origin = origin_of(terms, state().store.access.cluster_secrets or admitting.cluster_secrets)
             if origin is Origin.THIS and terms.revived and not terms.revives_tokens:
                 require_auth_methods(revived, terms.revived, state().store.access)
         ancestors = _new_ancestors(reader.meta, maker.access, origin, known=(own_cluster, *state().ancestors))
@@ -150,7 +150,7 @@ async def restore(
     log.info("backup restored", extra={"snapshot": source, "index": index, "seconds": round(took_s, 3)})
     trust = None
     if admitting is not None and terms is not None:
-        trust = TrustReport(terms, before.heritage or admitting.heritage, is_guarded=is_guarded)
+        trust = TrustReport(terms, before.cluster_secrets or admitting.cluster_secrets, is_guarded=is_guarded)
         await trust.compare(maker.access, before, state().store.access)
     restored = await _report(index, reader, maker, first, state(), trust)
     restored = replace(restored, warnings=(*restored.warnings, *jump_warnings, *link_warnings(maker.links, before, state().store.access)))
@@ -191,7 +191,7 @@ async def _begin_guarded(
     try:
         await _propose(propose, replace(first, frames=packed(b""), needs_level_4=True, terms=terms))
     except Unsupported:
-        if state().store.access.heritage is not None or terms.revived:
+        if state().store.access.cluster_secrets is not None or terms.revived:
             raise
         return False
     return True
@@ -243,7 +243,7 @@ async def _finish(
 def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: Origin | None, *, known: Sequence[str]) -> tuple[str, ...]:
     """The clusters that this one begins to continue. A cluster that cannot take over the members of the file does not continue it, so
     that its backups do not hide the only ones that bring them back."""
-    if origin is Origin.LOST and isinstance(meta.heritage, Heritage):
+    if origin is Origin.LOST and isinstance(meta.heritage, ClusterSecrets):
         known = (*known, *meta.heritage.ancestors, meta.cluster)  # the secrets get these, also with servers of version 0.4
     elif origin is Origin.THIS or any(isinstance(each, Token) and member_name(each) for each in saved):
         return ()
@@ -252,7 +252,7 @@ def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: Origin | N
 
 def _terms(admitting: Admitting, meta: Meta) -> RestoreTerms:
     terms, saved = replace(admitting.terms, cluster=meta.cluster), meta.heritage
-    return replace(terms, ancestors=saved.ancestors, authority=saved.authority) if isinstance(saved, Heritage) else terms
+    return replace(terms, ancestors=saved.ancestors, authority=saved.authority) if isinstance(saved, ClusterSecrets) else terms
 
 
 async def _read(chunks: AsyncIterator[bytes], reader: SnapshotReader, maker: PartMaker, spool: _Spool) -> None:
@@ -301,7 +301,7 @@ async def _report(
     if trust is not None:
         findings += trust.findings
         warnings, tokens = trust.warnings, trust.tokens
-    elif isinstance(reader.meta.heritage, Heritage):
+    elif isinstance(reader.meta.heritage, ClusterSecrets):
         warnings.append(f"The file is of a cluster with another authority. {OWN_CLUSTER}")
     if reader.is_from_consul and not part.keeps_indexes:
         warnings.append(

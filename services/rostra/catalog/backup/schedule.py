@@ -239,7 +239,7 @@ class BackupSchedule:
         if self._prefix != self._own_prefix():
             return  # the log was replaced during the listing
         state = driver.state
-        in_secrets = secrets.ancestors if (secrets := state.store.access.heritage) else ()
+        in_secrets = secrets.ancestors if (secrets := state.store.access.cluster_secrets) else ()
         past = Past((*state.ancestors, *(in_secrets if state.changes.restore else ())), in_secrets)
         lost = lost_backup(listed, self._parts.identity.datacenter, driver.cluster_id, past, self._clock() + AHEAD_S)
         has_note = any(each.name == note for each in listed)
@@ -355,14 +355,14 @@ class BackupSchedule:
         began_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
         time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + AHEAD_S)])
         self._note_change()
-        recipient, heritage = sealing(parts, may_seal=True)
+        recipient, cluster_secrets = sealing(parts, may_seal=True)
         name, sealer = file_name(self._prefix, time_s, is_sealed=bool(recipient)), Sealer(recipient) if recipient else None
         backup = Backup(
             parts.driver.state,
             parts.driver.cluster_id,
             parts.identity.datacenter,
             in_consuls_format=True,
-            heritage=heritage,
+            cluster_secrets=cluster_secrets,
             saved_at=now_s,
         )
         draft = await on_disk(destination.draft, self._prefix)

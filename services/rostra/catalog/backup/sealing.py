@@ -8,21 +8,21 @@ from msgspec.structs import replace
 
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.backup.schedule import NOT_SEALED
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 
 
 class Sealing(NamedTuple):
-    """An empty ``recipient`` stands for a plain file. ``heritage`` is what the file may contain."""
+    """An empty ``recipient`` stands for a plain file. ``cluster_secrets`` is what the file may contain."""
 
     recipient: str
-    heritage: Heritage | None
+    cluster_secrets: ClusterSecrets | None
 
 
 def sealing(parts: CatalogParts, *, may_seal: bool) -> Sealing:
     """The setting of this server comes before that of the cluster. The backup names the recipient that was in use, so that a cluster which
     begins from it does not return to a former key."""
-    heritage = parts.heritage()
-    recipient = "" if parts.seal_to == NOT_SEALED else parts.seal_to or (heritage.seal_to if heritage else "")
+    cluster_secrets = parts.cluster_secrets()
+    recipient = "" if parts.seal_to == NOT_SEALED else parts.seal_to or (cluster_secrets.seal_to if cluster_secrets else "")
     if recipient and not may_seal:
         return Sealing("", None)
-    return Sealing(recipient, heritage and replace(heritage, seal_to=recipient))
+    return Sealing(recipient, cluster_secrets and replace(cluster_secrets, seal_to=recipient))

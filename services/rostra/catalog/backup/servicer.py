@@ -43,7 +43,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         self._parts = parts
         self._identity = parts.identity
         self._propose = parts.writes.write
-        self._heritage = parts.heritage
+        self._cluster_secrets = parts.cluster_secrets
         self._is_restoring = False
 
     @stream_in_any_datacenter(SnapshotServiceStub)
@@ -56,13 +56,13 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         from rostra.catalog.backup.backup import Backup  # only a backup pays for it
         from rostra.common.backup.seal import seal
 
-        recipient, heritage = self._sealing(may_seal=request.may_seal)
+        recipient, cluster_secrets = self._sealing(may_seal=request.may_seal)
         backup = Backup(
             self._state,
             self._driver.cluster_id,
             self._identity.datacenter,
             in_consuls_format=request.in_consuls_format,
-            heritage=heritage,
+            cluster_secrets=cluster_secrets,
             saved_at=0 if consistency is Consistency.STALE else int(time.time()),
         )
         contact = self._leadership.contact(backup.index)

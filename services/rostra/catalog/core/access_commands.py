@@ -35,7 +35,7 @@ from rostra.common.model.access import (
     Token,
     digest,
 )
-from rostra.common.model.admission import Heritage, SecretDates
+from rostra.common.model.admission import ClusterSecrets, SecretDates
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, UnknownToken
 
 R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap, Secrets)
@@ -198,16 +198,22 @@ def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
     """The first secrets may have any epoch, because they can come from a backup. Ancestors are never lost: a restore adds them
     without a new epoch, so the command may not know them."""
     old = store.access.secrets.get(ONLY)
-    if old is not None and command.heritage.epoch != old.heritage.epoch + 1:
+    if old is not None and command.heritage.epoch != old.cluster_secrets.epoch + 1:
         raise Conflict("the secrets of the cluster have just been changed")
-    heritage = command.heritage if old is None else with_ancestors(command.heritage, old.heritage.ancestors)
-    dates = SecretDates(first_ns=moment.date_ns) if old is None else old.dates.after_change(old.heritage, heritage, moment.date_ns)
-    store.access.secrets.set(ONLY, _at(moment, Secrets(heritage, since_ns=old.since_ns if old else moment.time_ns, dates=dates), old))
+    cluster_secrets = command.heritage if old is None else with_ancestors(command.heritage, old.cluster_secrets.ancestors)
+    dates = (
+        SecretDates(first_ns=moment.date_ns)
+        if old is None
+        else old.dates.after_change(old.cluster_secrets, cluster_secrets, moment.date_ns)
+    )
+    store.access.secrets.set(
+        ONLY, _at(moment, Secrets(cluster_secrets, since_ns=old.since_ns if old else moment.time_ns, dates=dates), old)
+    )
 
 
-def with_ancestors(heritage: Heritage, clusters: Iterable[str]) -> Heritage:
+def with_ancestors(cluster_secrets: ClusterSecrets, clusters: Iterable[str]) -> ClusterSecrets:
     """The secrets with further ancestors."""
-    return replace(heritage, ancestors=tuple(dict.fromkeys(filter(None, (*heritage.ancestors, *clusters)))))
+    return replace(cluster_secrets, ancestors=tuple(dict.fromkeys(filter(None, (*cluster_secrets.ancestors, *clusters)))))
 
 
 def _at(moment: Moment, record: R, old: R | None) -> R:

@@ -95,8 +95,8 @@ def _subject(command: Command) -> tuple[object, ...]:
             subject = "admit node", token.accessor_id, invitation_id
         case NoteMember(accessor_id):
             subject = "note member", accessor_id
-        case SetSecrets(heritage):
-            subject = "set secrets", heritage.epoch
+        case SetSecrets(cluster_secrets):
+            subject = "set secrets", cluster_secrets.epoch
         case SetLink(link):
             subject = "set link", link.name, link.id
         case RemoveLink(name):

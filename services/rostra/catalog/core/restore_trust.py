@@ -22,7 +22,7 @@ from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.undo import Journal
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, RESERVED, Policy, Role, Token, digest
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Node, RestoreTerms, Revived
 from rostra.errors import Conflict
 
@@ -43,11 +43,11 @@ class Origin(enum.Enum):
     OTHER = enum.auto()
 
 
-def origin_of(terms: RestoreTerms, heritage: Heritage) -> Origin:
-    """``heritage`` has the secrets of the cluster that restores."""
-    if terms.cluster and terms.cluster in (terms.own_cluster, *heritage.ancestors):
+def origin_of(terms: RestoreTerms, cluster_secrets: ClusterSecrets) -> Origin:
+    """``cluster_secrets`` has the secrets of the cluster that restores."""
+    if terms.cluster and terms.cluster in (terms.own_cluster, *cluster_secrets.ancestors):
         return Origin.THIS
-    return Origin.LOST if terms.authority in (heritage.authority, *heritage.former_authorities) else Origin.OTHER
+    return Origin.LOST if terms.authority in (cluster_secrets.authority, *cluster_secrets.former_authorities) else Origin.OTHER
 
 
 def is_admission(token: Token) -> bool:
@@ -66,10 +66,10 @@ def keep_trust(store: Store, present: Store, moment: Moment, terms: RestoreTerms
     secrets = present.access.secrets.get(ONLY)
     if secrets is None:
         raise Conflict("the leader has not stored the secrets of the cluster yet: try again")
-    origin = origin_of(terms, secrets.heritage)
+    origin = origin_of(terms, secrets.cluster_secrets)
     if origin is Origin.LOST:
-        heritage = with_ancestors(secrets.heritage, (*terms.ancestors, terms.cluster))
-        store.access.secrets.set(ONLY, replace(secrets, heritage=heritage, modify_index=moment.index))
+        cluster_secrets = with_ancestors(secrets.cluster_secrets, (*terms.ancestors, terms.cluster))
+        store.access.secrets.set(ONLY, replace(secrets, cluster_secrets=cluster_secrets, modify_index=moment.index))
     keep_links(store, present, is_recovery=origin is Origin.LOST)
     names = _member_names(present.access, store.access)
     saved_members = _members(store.access, names)

@@ -36,14 +36,14 @@ class LinkReader:
 
     async def add(self, invitation: str, name: str = "", hosts: Sequence[str] = ()) -> LinkStatus:
         """Uses an invitation, and stores the link. All local checks come first, so that a refusal leaves the invitation usable."""
-        heritage = self._parts.heritage()
-        if self._links.load_dialler is None or heritage is None:
+        cluster_secrets = self._parts.cluster_secrets()
+        if self._links.load_dialler is None or cluster_secrets is None:
             raise Conflict("links require a cluster that was created with rostra init: use WAN federation instead")
         if self._parts.access.is_open:
             raise Conflict("links require enforced access control: set acl.default_policy to deny, and disable report mode")
         dialler = self._links.load_dialler()
         invite = read_link_invitation(invitation)
-        if invite.fingerprint in heritage.fingerprints:
+        if invite.fingerprint in cluster_secrets.fingerprints:
             raise BadRequest("the invitation has this cluster's own CA: run rostra link add in the other cluster", field="Invitation")
         name = name or invite.datacenter.lower()
         await self._check_name(name, dialler)

@@ -16,7 +16,7 @@ from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.catalog.federation.datacenters import DatacenterRouter
 from rostra.catalog.serving.leader_channel import LeaderChannel
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.identity import Identity
 
 
@@ -35,7 +35,7 @@ class CatalogParts(Struct, frozen=True, kw_only=True):
     leadership: LeadershipWatch
     leader: LeaderChannel
     datacenters: DatacenterRouter
-    heritage: Callable[[], Heritage | None] = lambda: None
+    cluster_secrets: Callable[[], ClusterSecrets | None] = lambda: None
     """Returns the keys of the cluster, for a backup. None unless it is a secure cluster."""
     seal_to: str = ""
     """The setting ``backup.seal_to``."""

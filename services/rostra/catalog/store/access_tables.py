@@ -25,7 +25,7 @@ from rostra.common.model.access import (
     Token,
     digest,
 )
-from rostra.common.model.admission import LINK_PREFIX, Heritage, node_accessor
+from rostra.common.model.admission import LINK_PREFIX, ClusterSecrets, node_accessor
 from rostra.common.model.links import ClusterLink
 from rostra.common.model.topics import ACCESS_TOPIC
 
@@ -148,10 +148,10 @@ class AccessTables:
         }
 
     @property
-    def heritage(self) -> Heritage | None:
+    def cluster_secrets(self) -> ClusterSecrets | None:
         """The secrets of the cluster. None unless it admits its nodes, and all servers have version 0.4."""
         secrets = self.secrets.get(ONLY)
-        return None if secrets is None else secrets.heritage
+        return None if secrets is None else secrets.cluster_secrets
 
     @property
     def write_indexes(self) -> list[int]:
@@ -160,7 +160,7 @@ class AccessTables:
 
     def member(self, node: str) -> Token | None:
         """The token of the admitted node with this name. It has no ``membership`` until the node reports to a cluster with a
-        ``heritage``."""
+        ``cluster_secrets``."""
         return self.tokens.get(node_accessor(node))
 
     def find(self, kind: AccessKind, record_id: str) -> AccessRecord | None:

@@ -57,12 +57,12 @@ def run(arguments: Sequence[str]) -> None:
     directory = options.arguments[0]
     servers = server_addresses(options.servers)
     datacenter, domain = _names(options.datacenter, options.domain)
-    from rostra.agent.admission.entry import new_heritage
+    from rostra.agent.admission.entry import new_cluster_secrets
     from rostra.common.backup.seal import new_key
 
     identity, seal_to = ("", "") if options.no_seal else new_key()
     tokens = FirstTokens(str(uuid.uuid4()), str(uuid.uuid4()), str(uuid.uuid4()))
-    cluster = ClusterFile(datacenter, servers, replace(new_heritage(domain), seal_to=seal_to), tokens)
+    cluster = ClusterFile(datacenter, servers, replace(new_cluster_secrets(domain), seal_to=seal_to), tokens)
     files = {
         "cluster.json": cluster.text,
         "invite": f"{cluster.invite(for_servers=False).text}\n",

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from rostra.common.admission.invitation import Invite
-from rostra.common.model.admission import Heritage, fingerprint_of
+from rostra.common.model.admission import ClusterSecrets, fingerprint_of
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest
 
@@ -33,7 +33,7 @@ class ClusterFile(msgspec.Struct, frozen=True, rename="pascal"):
 
     datacenter: str
     servers: tuple[str, ...]
-    heritage: Heritage
+    heritage: ClusterSecrets
     tokens: FirstTokens
 
     def invite(self, *, for_servers: bool) -> Invite:

@@ -66,7 +66,7 @@ class AdmissionDirectory:
         self.authority_key = self.path / "authority-key.pem"
         """Only on servers."""
         self.secrets = self.path / "secrets.json"
-        """Only on servers: the ``Heritage``. If it exists, the files of the authority follow from it."""
+        """Only on servers: the ``ClusterSecrets``. If it exists, the files of the authority follow from it."""
         self.client_authorities = self.path / "client-authorities.pem"
         """Only with ``auto_encrypt``: the authorities of all servers."""
         self.admin_env = self.data / "admin.env"

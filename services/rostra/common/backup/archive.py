@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.first_index import Saved
 from rostra.errors import BadRequest
 
@@ -80,7 +80,7 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     term: int
     time: str
     software: str
-    heritage: Heritage | msgspec.UnsetType = msgspec.UNSET
+    heritage: ClusterSecrets | msgspec.UnsetType = msgspec.UNSET
     ancestors: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     saved_at: int | msgspec.UnsetType = msgspec.UNSET
 
@@ -99,7 +99,7 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     @property
     def lineage(self) -> tuple[str, ...]:
         """The clusters that this one continues, and then this one."""
-        in_secrets = self.heritage.ancestors if isinstance(self.heritage, Heritage) else ()
+        in_secrets = self.heritage.ancestors if isinstance(self.heritage, ClusterSecrets) else ()
         named = () if self.ancestors is msgspec.UNSET else self.ancestors
         return (*dict.fromkeys((*in_secrets, *named)), self.cluster or CONSUL)
 
@@ -116,7 +116,7 @@ class _ConsulsMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     datacenter: str = ""
     time: str = ""
     software: str = ""
-    heritage: Heritage | msgspec.UnsetType = msgspec.UNSET
+    heritage: ClusterSecrets | msgspec.UnsetType = msgspec.UNSET
     ancestors: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     saved_at: int | msgspec.UnsetType = msgspec.UNSET
 

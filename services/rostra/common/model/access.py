@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
-from rostra.common.model.admission import Heritage, SecretDates
+from rostra.common.model.admission import ClusterSecrets, SecretDates
 
 RESERVED: Final = "00000000-0000-0000-0000-0000000000"
 """IDs with this prefix belong to the built-in records."""
@@ -266,7 +266,7 @@ class Bootstrap(Struct, frozen=True):
 class Secrets(Struct, frozen=True):
     """The present secrets of a cluster that admits its nodes. ``since_ns`` is the time of the log at which it got the first ones."""
 
-    heritage: Heritage
+    cluster_secrets: ClusterSecrets
     create_index: int = 0
     modify_index: int = 0
     since_ns: int = 0
@@ -322,7 +322,7 @@ class NoteMember(Struct, frozen=True):
 class SetSecrets(Struct, frozen=True):
     """Replaces the secrets. Their epoch must follow the present one, so of two changes that were decided at once, one is refused."""
 
-    heritage: Heritage
+    heritage: ClusterSecrets
 
 
 AccessCommand: TypeAlias = SetAccess | RemoveAccess | BeginAccess | ExpireTokens | AdmitNode | NoteMember | SetSecrets

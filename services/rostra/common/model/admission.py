@@ -62,7 +62,7 @@ class NodeRemoval(Struct, frozen=True):
     is_link: bool = False
 
 
-class Heritage(Struct, frozen=True, rename="pascal", omit_defaults=True):
+class ClusterSecrets(Struct, frozen=True, rename="pascal", omit_defaults=True):
     """The secrets that the servers share, which is all that a new one needs. Certificates and keys are in PEM. The fields are described
     at ``ClusterSecrets`` in command.proto. ``epoch`` is 0 until the log has them."""
 
@@ -100,7 +100,7 @@ class SecretDates(Struct, frozen=True):
     authority_ns: int = 0
     backup_key_ns: int = 0
 
-    def after_change(self, old: Heritage, new: Heritage, date_ns: int) -> SecretDates:
+    def after_change(self, old: ClusterSecrets, new: ClusterSecrets, date_ns: int) -> SecretDates:
         """Gives this date to each secret that differs."""
         return SecretDates(
             first_ns=self.first_ns,

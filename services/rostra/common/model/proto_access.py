@@ -34,7 +34,7 @@ from rostra.common.model.access import (
     Token,
     TokenGrants,
 )
-from rostra.common.model.admission import Heritage, SecretDates
+from rostra.common.model.admission import ClusterSecrets, SecretDates
 from rostra.errors import BadRequest
 from rostra.v1 import acl_pb2, command_pb2, secrets_pb2
 
@@ -332,13 +332,13 @@ def set_secrets_to_proto(command: SetSecrets) -> command_pb2.ClusterSecrets:
 
 
 def set_secrets_from_proto(message: command_pb2.ClusterSecrets) -> SetSecrets:
-    values: list[Any] = [getattr(message, name) for name in Heritage.__struct_fields__]
+    values: list[Any] = [getattr(message, name) for name in ClusterSecrets.__struct_fields__]
     values = [each if isinstance(each, str | bytes | int) else tuple(each) for each in values]
-    return SetSecrets(Heritage(*values))
+    return SetSecrets(ClusterSecrets(*values))
 
 
 def secrets_to_proto(record: Secrets) -> command_pb2.AccessSecrets:
-    secrets = set_secrets_to_proto(SetSecrets(record.heritage))
+    secrets = set_secrets_to_proto(SetSecrets(record.cluster_secrets))
     return command_pb2.AccessSecrets(
         secrets=secrets,
         create_index=record.create_index,
@@ -349,8 +349,8 @@ def secrets_to_proto(record: Secrets) -> command_pb2.AccessSecrets:
 
 
 def secrets_from_proto(message: command_pb2.AccessSecrets) -> Secrets:
-    heritage = set_secrets_from_proto(message.secrets).heritage
-    return Secrets(heritage, message.create_index, message.modify_index, message.since_ns, dates_from_proto(message.dates))
+    cluster_secrets = set_secrets_from_proto(message.secrets).heritage
+    return Secrets(cluster_secrets, message.create_index, message.modify_index, message.since_ns, dates_from_proto(message.dates))
 
 
 def dates_from_proto(message: secrets_pb2.SecretDates) -> SecretDates:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from rostra.agent.admission.entry import enter, new_heritage
+from rostra.agent.admission.entry import enter, new_cluster_secrets
 from rostra.agent.admission.environment import Environment
 from rostra.agent.admission.exchange import ask
 from rostra.agent.admission.gossip_view import GossipView
@@ -39,8 +39,8 @@ from ...catalog.helpers import member
 NAMES = CertificateNames.of("dc1", "consul")
 
 
-def new_file(heritage=None) -> ClusterFile:
-    return ClusterFile("dc1", (), heritage or new_heritage("consul."), FirstTokens(*(str(uuid.uuid4()) for _ in range(3))))
+def new_file(cluster_secrets=None) -> ClusterFile:
+    return ClusterFile("dc1", (), cluster_secrets or new_cluster_secrets("consul."), FirstTokens(*(str(uuid.uuid4()) for _ in range(3))))
 
 
 class Node:
@@ -125,7 +125,7 @@ async def site_in(directory: Path, file: ClusterFile) -> AsyncIterator[Site]:
     Servers(world, server.name)
     world.gossip.change(replace(member(server.name, server=True, id=IDENTITY.id, admit=f"{site.port}:"), address="127.0.0.1"))
     access = world.role.driver.state.store.access
-    await world.until(lambda: access.heritage and (record := access.member(server.name)) and record.membership)
+    await world.until(lambda: access.cluster_secrets and (record := access.member(server.name)) and record.membership)
     tls = server_context(server.own, protocols=(), ask_clients=False)
     port = AdmissionPort("127.0.0.1", site.port, tls, Office(world.role, server.keys, NAMES).answer)
     await port.start()

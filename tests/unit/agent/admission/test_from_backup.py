@@ -13,13 +13,15 @@ from rostra.catalog.backup.backup import Backup
 from rostra.catalog.core.state import CatalogState
 from rostra.common.admission.directory import AdmissionDirectory, NodeCredentials
 from rostra.common.backup.seal import new_key, seal
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.config import Loaded, load
 from rostra.errors import RostraError
 
 AUTHORITY = new_authority()
-HERITAGE = Heritage(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (bytes(32),), "consul.", epoch=7, ancestors=("older",))
-FILE = b"".join(Backup(CatalogState(), "lost", "east", in_consuls_format=True, heritage=HERITAGE).file())
+CLUSTER_SECRETS = ClusterSecrets(
+    AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (bytes(32),), "consul.", epoch=7, ancestors=("older",)
+)
+FILE = b"".join(Backup(CatalogState(), "lost", "east", in_consuls_format=True, cluster_secrets=CLUSTER_SECRETS).file())
 
 
 def starting(directory: Path, file: bytes, *flags: str, **env: str) -> Loaded:
@@ -34,7 +36,7 @@ def test_a_sealed_backup_is_copied_as_a_plain_one_that_only_its_owner_reads(tmp_
     with pytest.raises(RostraError, match="-backup-key-file"):
         secrets_in_backup(starting(tmp_path, sealed))
     for loaded in (starting(tmp_path, sealed, f"-backup-key-file={key}"), starting(tmp_path, sealed, ROSTRA_BACKUP_KEY_FILE=str(key))):
-        assert secrets_in_backup(loaded) == (HERITAGE, "east", (0, 0))
+        assert secrets_in_backup(loaded) == (CLUSTER_SECRETS, "east", (0, 0))
         (copy,) = (tmp_path / "data" / "admission").iterdir()
         assert (copy.read_bytes(), copy.stat().st_mode & 0o077) == (FILE, 0)
 

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.entry import new_heritage
+from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.from_log import LogReader, Place
 from rostra.agent.admission.keys import with_new_authority
 from rostra.catalog.core.snapshot import Saver
@@ -17,7 +17,7 @@ from rostra.catalog.driver.replay import replay
 from rostra.common.admission.directory import NodeCredentials
 from rostra.common.admission.invitation import Invite
 from rostra.common.model.access import AdmitNode, BeginAccess, Membership, NodeIdentity, SetAccess, SetSecrets, Token
-from rostra.common.model.admission import MAX_FORMER, Heritage, node_accessor
+from rostra.common.model.admission import MAX_FORMER, ClusterSecrets, node_accessor
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import encode_command
@@ -30,7 +30,7 @@ from tests.support.virtual_time import in_virtual_time
 from ...consensus.etcd.link import Faults, Link
 from ...consensus.etcd.servers import KEYS, Cluster
 
-OURS, THEIRS = new_heritage("consul."), new_heritage("consul.")
+OURS, THEIRS = new_cluster_secrets("consul."), new_cluster_secrets("consul.")
 INVITATION, NODE_ID = str(uuid.uuid4()), str(uuid.uuid4())
 
 
@@ -38,11 +38,11 @@ def visitor(cluster: Cluster, link: Link | None = None, first_index: int = 1) ->
     return Visitor(link or Link(cluster.store, cluster.rng, cluster.faults), KEYS.prefix, first_index=first_index, rng=Random(1))
 
 
-def invite(secrets: Heritage) -> Invite:
+def invite(secrets: ClusterSecrets) -> Invite:
     return Invite((), secrets.fingerprints[0], INVITATION, True, 0, "dc1", "consul.")
 
 
-async def start(cluster: Cluster, secrets: Heritage = OURS, name: str = "new", first_index: int = 1) -> Place:
+async def start(cluster: Cluster, secrets: ClusterSecrets = OURS, name: str = "new", first_index: int = 1) -> Place:
     reader = LogReader(visitor(cluster, first_index=first_index))
     return await reader.place_for(name, invite(secrets), first_secrets=secrets)
 
@@ -62,7 +62,7 @@ def member(name: str, *, is_server: bool) -> tuple[Command, ...]:
     return AdmitNode(record, "", 0), Registration(Node(name, "10.0.0.1", NODE_ID))
 
 
-def credentials(secrets: Heritage, cluster_id: str = "") -> NodeCredentials:
+def credentials(secrets: ClusterSecrets, cluster_id: str = "") -> NodeCredentials:
     known = {"fingerprint": secrets.fingerprints[0], "cluster_id": cluster_id}
     return NodeCredentials(node="new", datacenter="dc1", domain="consul.", is_server=True, token="own", **known)
 

@@ -23,7 +23,7 @@ from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tls.lifetimes import Lifetime
 from rostra.agent.tls.material import utc_now
 from rostra.catalog.admission.steps import MAX_KEYS
-from rostra.common.model.admission import Heritage, fingerprint_of
+from rostra.common.model.admission import ClusterSecrets, fingerprint_of
 from rostra.common.model.members import Member, MemberStatus
 from rostra.config import load
 from rostra.errors import RostraError
@@ -34,15 +34,15 @@ NAMES = CertificateNames.of("dc1", "consul")
 KEY = make_key()
 
 
-def after_changes(count: int) -> Heritage:
+def after_changes(count: int) -> ClusterSecrets:
     first = new_authority()
-    secrets = Heritage(first.certificate.decode(), first.key.decode(), (os.urandom(32),), "consul")
+    secrets = ClusterSecrets(first.certificate.decode(), first.key.decode(), (os.urandom(32),), "consul")
     for _ in range(count):
         secrets = replace(with_new_authority(secrets), trusts_former=False)
     return secrets
 
 
-def chain_of(secrets: Heritage, kind: str = "server", node: str = "one", address: str = "10.0.0.1") -> bytes:
+def chain_of(secrets: ClusterSecrets, kind: str = "server", node: str = "one", address: str = "10.0.0.1") -> bytes:
     return certify_member(secrets, kind, NAMES, node, public_part(KEY), address, timedelta(hours=1), utc_now())
 
 
@@ -124,7 +124,7 @@ async def test_status_does_not_ask_to_replace_a_certificate_that_renews_itself()
 
 def test_a_server_mends_its_files_after_a_crash_between_them(tmp_path: Path) -> None:
     keys = NodeKeys(load(["-server", "-init", "-node=one", "-bind=127.0.0.1", f"-data-dir={tmp_path}"], {}).settings)
-    keys.keep_heritage(old := after_changes(0), NAMES)
+    keys.keep_cluster_secrets(old := after_changes(0), NAMES)
     assert not keys.certify_server(NAMES, is_due=False)
     keys.directory.secrets.write_bytes(msgspec.json.encode(new := with_new_authority(old)))
     assert keys.certify_server(NAMES, is_due=False)
@@ -140,7 +140,7 @@ def test_a_server_gets_further_names_at_its_next_start(tmp_path: Path) -> None:
         flags = ["-server", "-init", "-node=one", "-bind=127.0.0.1", f"-data-dir={tmp_path}"]
         return NodeKeys(load(flags, {"ROSTRA_CERTIFICATE_NAMES": names}).settings)
 
-    (before := keys("")).keep_heritage(after_changes(0), NAMES)
+    (before := keys("")).keep_cluster_secrets(after_changes(0), NAMES)
     assert keys("rostra,rostra.example").certify_server(NAMES, is_due=False)
     extensions = x509.load_pem_x509_certificate(before.directory.certificate.read_bytes()).extensions
     names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 from msgspec.structs import replace
 
 from rostra.agent.admission import mending, reporter
-from rostra.agent.admission.entry import enter, new_heritage
+from rostra.agent.admission.entry import enter, new_cluster_secrets
 from rostra.agent.admission.exchange import Renew, ask
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.certificates import ProcessCertificates
@@ -66,11 +66,11 @@ async def nobody(address, *arguments):
 @pytest.mark.ci
 async def test_a_lone_server_makes_each_file_from_the_others(tmp_path, caplog):
     server = await Site(tmp_path).server.begin(FILE)
-    server.ask, secrets = nobody, server.keys.heritage()
+    server.ask, secrets = nobody, server.keys.cluster_secrets()
     for file in each_damage(server.data, OF_SERVERS):
         await server.start()
         assert files_of(caplog, mending.MENDED) == [file]
-        assert (server.keys.heritage(), server.keys.gossip_keys("wan")) == (secrets, secrets.gossip_keys)
+        assert (server.keys.cluster_secrets(), server.keys.gossip_keys("wan")) == (secrets, secrets.gossip_keys)
     await server.start()
     assert files_of(caplog, mending.MENDED) == []
 
@@ -96,7 +96,7 @@ async def test_what_only_the_damaged_secrets_had_returns_with_the_first_report(s
     site.server.keys.directory.secrets.write_bytes(b"")
     await site.server.start()
     await site.server.reporter.report()
-    assert site.server.keys.heritage() == site.secrets
+    assert site.server.keys.cluster_secrets() == site.secrets
 
 
 @pytest.mark.ci
@@ -129,7 +129,7 @@ async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_n
     client, sent = await site.client("web"), []
     directory = client.keys.directory
     credentials = directory.read_credentials()
-    directory.write_credentials(replace(credentials, authorities=(*new_heritage("consul.").fingerprints, credentials.fingerprint)))
+    directory.write_credentials(replace(credentials, authorities=(*new_cluster_secrets("consul.").fingerprints, credentials.fingerprint)))
     directory.authority.write_bytes(b"")
     client.ask = lambda *arguments: sent.append(arguments[-1]) or ask(*arguments)
     starting = asyncio.create_task(client.start())

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.entry import new_heritage
+from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.exchange import Admit, Answer, Request, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.newcomer import Newcomer
@@ -26,7 +26,7 @@ from tests.support.ports import free_port
 
 from ...catalog.conftest import stop
 
-FIRST = new_heritage("consul.")
+FIRST = new_cluster_secrets("consul.")
 PRESENT = with_new_authority(with_new_authority(FIRST))
 REQUEST = Admit("secret", 0, "n", "key", "token")
 ADMITTED = Answer(servers=("a server",))
@@ -38,7 +38,7 @@ class Server:
     def __init__(self, directory: Path) -> None:
         self.directory, self.number = directory, free_port()
         settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={directory}/server"], {}).settings
-        NodeKeys(settings).keep_heritage(PRESENT, CertificateNames.of("dc1", "consul"))
+        NodeKeys(settings).keep_cluster_secrets(PRESENT, CertificateNames.of("dc1", "consul"))
         tls = server_context(Certificates("tls.internal_rpc", settings.tls.internal_rpc), protocols=(), ask_clients=False)
         self.port = AdmissionPort("127.0.0.1", self.number, tls, self._answer)
         self.shown = Answer(authority="".join((PRESENT.authority, *PRESENT.former_authorities)))

@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.agent.admission import renewal, reporter
-from rostra.agent.admission.entry import new_heritage
+from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.exchange import Admit, Renew, ask
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import with_new_authority
@@ -186,16 +186,16 @@ async def test_a_cluster_begins_from_an_exported_file_and_goes_on(tmp_path):
             await node.reporter.report()
             assert node.keys.directory.read_credentials().authorities == file.heritage.fingerprints
         await site.rotate(SecretKind.AUTHORITY)
-        assert site.server.keys.heritage() == site.secrets
+        assert site.server.keys.cluster_secrets() == site.secrets
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("heritage", [FILE.heritage, new_heritage("consul.")], ids=["outdated", "of another cluster"])
-async def test_a_server_that_meets_an_unknown_ca_begins_no_cluster(tmp_path, heritage):
+@pytest.mark.parametrize("cluster_secrets", [FILE.heritage, new_cluster_secrets("consul.")], ids=["outdated", "of another cluster"])
+async def test_a_server_that_meets_an_unknown_ca_begins_no_cluster(tmp_path, cluster_secrets):
     async with site_in(tmp_path, after_changes(MAX_FORMER + 1)) as site:
         late = site.node("late")
         with pytest.raises(RostraError, match=r"cluster\.json is outdated.*rostra secrets export writes a present one"):
-            await late.begin(new_file(heritage))
+            await late.begin(new_file(cluster_secrets))
         assert not (late.data / "admission").exists()
 
 

@@ -23,7 +23,7 @@ HOST = "10.0.0.1"
 async def world() -> AsyncIterator[World]:
     world = await start(AccessSettings(check_rules=check_rules), ADMISSION)
     await world.show_issuer()
-    await world.until(lambda: world.role.driver.state.store.access.heritage is not None)
+    await world.until(lambda: world.role.driver.state.store.access.cluster_secrets is not None)
     yield world
     await stop(world.task)
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from rostra.catalog.acl.expired_tokens import CONFIRM_S, RemovalDate
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import AccessKind, SetAccess, Token
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.commands import level_of
 from rostra.common.model.consensus import encode_date
 from rostra.errors import NotFound, Unavailable
@@ -33,10 +33,10 @@ DAY_NS = 24 * HOUR_NS
 async def world() -> AsyncIterator[World]:
     """As in a mixed cluster, the log does not get the secrets, which need level 4."""
 
-    def unread() -> Heritage:
+    def unread() -> ClusterSecrets:
         raise Unavailable("no files")
 
-    world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, heritage=unread))
+    world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, cluster_secrets=unread))
     await world.show_issuer()
     yield world
     await stop(world.task)

@@ -150,7 +150,7 @@ async def test_a_removal_names_or_revokes_a_valid_invitation_and_may_be_repeated
         await join(world, max_uses=max_uses)
         listed, own = await world.access.admitted_nodes()
         assert (listed.name, listed.is_server, listed.address, listed.state, own.is_server) == ("a", False, HOST, "alive", True)
-        assert bool(listed.renewed_ns) == (world.role.driver.state.store.access.heritage is not None)
+        assert bool(listed.renewed_ns) == (world.role.driver.state.store.access.cluster_secrets is not None)
         named = "" if max_uses else listed.invitation_id
         before = ended("removed")
         done = await world.access.remove_node("A", revoke_invitation=revokes)

@@ -15,7 +15,7 @@ from rostra.catalog.admission.reports import Reports
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.admission.invitation import read_invitation
 from rostra.common.model.access import Invitation
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 
 from ..acl.acl_catalog import check_rules, start
 from ..conftest import ADMISSION, IDENTITY, World, stop
@@ -24,18 +24,19 @@ from ..helpers import member
 
 OLD, NEW, NEWER = (bytes([number]) * 32 for number in range(3))
 AUTHORITY = new_authority()
-FIRST = Heritage(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (OLD,), "consul")
+FIRST = ClusterSecrets(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (OLD,), "consul")
 
 
 @pytest.fixture
 async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
     monkeypatch.setattr(keeper, "LOOK_S", 0.01)
     monkeypatch.setattr(admissions, "TRY_AGAIN_S", 0.01)
-    world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, heritage=lambda: FIRST))
+    world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, cluster_secrets=lambda: FIRST))
     Servers(world, IDENTITY.name)
     await world.show_issuer()
     access = world.role.driver.state.store.access
-    await world.until(lambda: access.heritage and access.member(IDENTITY.name).membership)  # written later, it could replace a report
+    # written later, it could replace a report
+    await world.until(lambda: access.cluster_secrets and access.member(IDENTITY.name).membership)
     yield world
     await stop(world.task)
 

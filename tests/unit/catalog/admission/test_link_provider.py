@@ -28,7 +28,7 @@ from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.access.levels import Level, Resource
 from rostra.common.admission.invitation import read_invitation, read_link_invitation
 from rostra.common.model.access import AdmitNode, Invitation, Link, Membership, NodeIdentity, NoteMember, Policy, SetAccess, Token
-from rostra.common.model.admission import LINK_DATACENTER, Heritage, node_accessor
+from rostra.common.model.admission import LINK_DATACENTER, ClusterSecrets, node_accessor
 from rostra.common.model.authors import UNKNOWN
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.commands import encode_command
@@ -45,15 +45,15 @@ from ..conftest import ADMISSION, stop
 NODES = 'node_prefix "" { policy = "read" } '
 WEB = 'service "web" { policy = "read" } '
 AUTHORITY = new_authority()
-SECRETS = Heritage(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (bytes(32),), "consul.")
+SECRETS = ClusterSecrets(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (bytes(32),), "consul.")
 
 
 @pytest.fixture
 async def world(request):
     access = AccessSettings(check_rules=check_rules, **getattr(request, "param", {"denies_by_default": True}))
-    world = await start(access, replace(ADMISSION, max_links=2, heritage=lambda: SECRETS))
+    world = await start(access, replace(ADMISSION, max_links=2, cluster_secrets=lambda: SECRETS))
     await world.show_issuer()
-    await world.until(lambda: tables(world).heritage is not None)
+    await world.until(lambda: tables(world).cluster_secrets is not None)
     world.shared = await policy(world, "shared", NODES + WEB)
     yield world
     await stop(world.task)

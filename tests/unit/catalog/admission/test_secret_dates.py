@@ -6,16 +6,16 @@ from msgspec.structs import astuple, replace
 
 from rostra.catalog.store.access_tables import ONLY
 from rostra.common.model.access import SetSecrets
-from rostra.common.model.admission import Heritage, SecretDates
+from rostra.common.model.admission import ClusterSecrets, SecretDates
 
 from ..helpers import Book, load, save
 
-FIRST = Heritage("ca", "key", (b"old",), "consul")
+FIRST = ClusterSecrets("ca", "key", (b"old",), "consul")
 
 
 def dates_after(book: Book, at_s: int, **changes: object) -> list[int]:
     """In seconds: the first secrets, the gossip key, the authority and the backup key. They have passed through a snapshot."""
-    book.later_s, old = at_s, book.state.store.access.heritage or FIRST
+    book.later_s, old = at_s, book.state.store.access.cluster_secrets or FIRST
     book.ok(SetSecrets(replace(old, epoch=old.epoch + 1, **changes)))
     return [each // 10**9 for each in astuple(load(save(book.state)).store.access.secrets.get(ONLY).dates)]
 

@@ -23,7 +23,7 @@ from rostra.common.model.access import (
     SetSecrets,
     Token,
 )
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
 from rostra.common.model.changes import CommandGroup
@@ -115,7 +115,7 @@ ALL = [
     NoteMember(ID_1, 1, Membership()),
     SetLink(ClusterLink("east", "id", "key", "link-west", "dc1", "server.dc1.consul", ("ca",))),
     RemoveLink("east"),
-    SetSecrets(Heritage("a", "k", (), "consul.")),
+    SetSecrets(ClusterSecrets("a", "k", (), "consul.")),
 ]
 READS_ALL = " ".join(f'{each}_prefix "" {{ policy = "read" }}' for each in ("key", "node", "query", "service", "session"))
 

@@ -28,14 +28,14 @@ from rostra.common.model.access import (
     SetSecrets,
     Token,
 )
-from rostra.common.model.admission import Heritage, node_accessor
+from rostra.common.model.admission import ClusterSecrets, node_accessor
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration, RestorePart, RestoreTerms, Revived, Service
 from rostra.common.model.commands import encode_command
 from rostra.errors import Unsupported
 
 from ..helpers import Book, op
 
-OURS = Heritage("ours", "key", (bytes(32),), "consul", epoch=1)
+OURS = ClusterSecrets("ours", "key", (bytes(32),), "consul", epoch=1)
 THEIRS = replace(OURS, authority="theirs")
 FORMATS = pytest.mark.parametrize("in_consuls_format", [False, True])
 
@@ -43,13 +43,13 @@ FORMATS = pytest.mark.parametrize("in_consuls_format", [False, True])
 class Cluster(Book):
     """IDs are the names of the records. ``level`` is what all servers understand."""
 
-    def __init__(self, cluster_id: str, heritage: Heritage | None = OURS, *, level: int = 5) -> None:
+    def __init__(self, cluster_id: str, cluster_secrets: ClusterSecrets | None = OURS, *, level: int = 5) -> None:
         super().__init__()
-        self.id, self.first, self.level = cluster_id, heritage, level
-        if heritage is not None:
+        self.id, self.first, self.level = cluster_id, cluster_secrets, level
+        if cluster_secrets is not None:
             self.ok(BeginAccess(Token(f"first-{cluster_id}", f"secret of first-{cluster_id}"), configured=True))
             if level >= 4:
-                self.ok(SetSecrets(heritage))
+                self.ok(SetSecrets(cluster_secrets))
 
     @property
     def access(self) -> AccessTables:
@@ -86,8 +86,8 @@ class Cluster(Book):
         self.deregister(name)
 
     def backup(self, *, in_consuls_format: bool = True, has_secrets: bool = True) -> bytes:
-        heritage = (self.access.heritage or self.first) if has_secrets else None
-        return b"".join(Backup(self.state, self.id, "dc1", in_consuls_format=in_consuls_format, heritage=heritage).file())
+        cluster_secrets = (self.access.cluster_secrets or self.first) if has_secrets else None
+        return b"".join(Backup(self.state, self.id, "dc1", in_consuls_format=in_consuls_format, cluster_secrets=cluster_secrets).file())
 
     async def restore(
         self, file: bytes, before_last: Callable[[], None] = lambda: None, names: Revived | None = None, **terms: Any
@@ -128,8 +128,8 @@ class Cluster(Book):
         return {policy.rules for link in links if (policy := self.access.policies.get(link.id))}
 
 
-def lived(cluster_id: str = "a", heritage: Heritage = OURS, level: int = 5) -> Cluster:
-    cluster = Cluster(cluster_id, heritage, level=level)
+def lived(cluster_id: str = "a", cluster_secrets: ClusterSecrets = OURS, level: int = 5) -> Cluster:
+    cluster = Cluster(cluster_id, cluster_secrets, level=level)
     cluster.token("once", invitation=Invitation(max_uses=1))
     cluster.token("revoked", invitation=Invitation(for_servers=True))
     for name in ("app", "leaked"):

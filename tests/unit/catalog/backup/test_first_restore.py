@@ -30,12 +30,12 @@ async def started(file: Path, content: bytes) -> World:
     world.first_backup = FirstBackup(file, "lost")
     world.start(InProcessChannel(world.handlers))
     await world.until(lambda: world.role.driver.attached)
-    await world.role.writes.write(SetSecrets(ADMISSION.heritage()))
+    await world.role.writes.write(SetSecrets(ADMISSION.cluster_secrets()))
     return world
 
 
 async def test_the_catalog_is_not_ready_and_knows_no_token_until_it_has_the_backup(tmp_path: Path) -> None:
-    world = await started(file := tmp_path / "copy", lived("lost", ADMISSION.heritage()).backup())
+    world = await started(file := tmp_path / "copy", lived("lost", ADMISSION.cluster_secrets()).backup())
     await world.role.writes.write(SetAccess(Token(ID_3, "early"), create=True))
     assert (world.role.ready, world.role.access.caller_now("early")) == (False, None)
     for request in (world.role.access.caller("early"), FreshReads(world.role._parts).wait(Consistency.STALE)):

@@ -63,7 +63,7 @@ async def test_the_same_cluster_gets_its_data_and_nothing_that_was_revoked(
     assert cluster.nodes() == {"honest", "newer", "printer"}
     assert (cluster.node("honest").address, cluster.check("newer", SERF_HEALTH).status) == ("10.0.0.2", HealthStatus.PASSING)
     assert [each.id for each in cluster.state.store.services] == ["on-honest"]
-    assert (cluster.access.heritage, cluster.access.bootstraps.values()) == (OURS, bootstrap)
+    assert (cluster.access.cluster_secrets, cluster.access.bootstraps.values()) == (OURS, bootstrap)
     cluster.ok(NoteMember(member.accessor_id, member.create_index, Membership()))
     assert "used up" in str(cluster.refusal(AdmitNode(Token("x", "y"), "once")))
     assert changes(restored) == {"since": "goes"} | dict.fromkeys(("first-a", "leaked", "revoked", "stolen"), "stays deleted")
@@ -148,7 +148,7 @@ async def test_a_cluster_that_has_lost_its_log_gets_the_members_once(in_consuls_
     assert (new.members(), new.nodes()) == ({"server", "honest", "stolen"}, {"server", "honest", "stolen", "printer"})
     assert new.tokens() == {"first-c"} | old.tokens()
     assert new.access.member("honest").membership == Membership(seen_ns=new.state.time_ns)
-    assert (new.access.heritage.authority, new.access.heritage.ancestors) == ("rotated", ("a", "b"))
+    assert (new.access.cluster_secrets.authority, new.access.cluster_secrets.ancestors) == ("rotated", ("a", "b"))
     assert (changes(restored)["app"], "log was lost" in restored.warnings[0]) == ("comes", True)
 
     new.ok(SetSecrets(replace(OURS, epoch=2)))  # decided before the restore
@@ -173,7 +173,7 @@ async def test_another_cluster_brings_its_tokens_and_no_member(has_secrets: bool
     cluster.token("bystander")
     restored = await cluster.restore(other.backup(has_secrets=has_secrets), caller="caller")
     assert (cluster.members(), cluster.tokens()) == ({"honest"}, {"first-a", "caller", "first-x", "app", "leaked"})
-    assert (cluster.nodes(), cluster.state.store.services.values(), cluster.access.heritage) == ({"honest", "printer"}, [], OURS)
+    assert (cluster.nodes(), cluster.state.store.services.values(), cluster.access.cluster_secrets) == ({"honest", "printer"}, [], OURS)
     assert [cluster.rules(name) for name in ("caller", "app", ANONYMOUS_TOKEN)] == [{'acl = "write"'}, {'acl = "read"'}, {'acl = "read"'}]
     assert (cluster.access.policies.find("ops").id, cluster.access.policies.find("ops-theirs").id) == ("mine", "theirs")
     assert "it is now ops-theirs" in restored.findings[0].problem

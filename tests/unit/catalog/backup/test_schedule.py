@@ -15,14 +15,14 @@ from rostra.common.backup.places import Stored
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import BackupReport, report_in
 from rostra.common.backup.seal import new_key, private_keys, unseal
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.errors import NoLeader
 
 from .scheduled import HOUR, KEY, RECIPIENT, Server, damage, restored
 
 pytestmark = pytest.mark.ci
 
-HERITAGE = Heritage("authority", "its key", (), "consul")
+CLUSTER_SECRETS = ClusterSecrets("authority", "its key", (), "consul")
 
 
 @pytest.fixture
@@ -99,7 +99,7 @@ async def test_a_failure_is_reported_and_costs_no_older_backup(server, fault, se
 async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_one(server):
     server.restart(keep=1)
     await server.after(0)
-    server.parts = replace(server.parts, heritage=lambda: replace(HERITAGE, seal_to=RECIPIENT))
+    server.parts = replace(server.parts, heritage=lambda: replace(CLUSTER_SECRETS, seal_to=RECIPIENT))
     server.restart(keep=1)
     (name,) = await server.after(HOUR)
     reader = SnapshotReader()
@@ -112,9 +112,9 @@ async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_on
     ("own", "of_cluster", "used"), [("", "", ""), ("", "a", "a"), ("b", "", "b"), ("b", "a", "b"), ("off", "a", ""), ("off", "", "")]
 )
 async def test_a_server_that_seals_gives_its_secrets_to_no_plain_file(server, own, of_cluster, used):
-    parts = replace(server.parts, seal_to=own, heritage=lambda: replace(HERITAGE, seal_to=of_cluster))
-    assert sealing(parts, may_seal=True) == (used, replace(HERITAGE, seal_to=used))
-    assert sealing(parts, may_seal=False) == ("", None if used else HERITAGE)
+    parts = replace(server.parts, seal_to=own, heritage=lambda: replace(CLUSTER_SECRETS, seal_to=of_cluster))
+    assert sealing(parts, may_seal=True) == (used, replace(CLUSTER_SECRETS, seal_to=used))
+    assert sealing(parts, may_seal=False) == ("", None if used else CLUSTER_SECRETS)
 
 
 async def test_a_new_setting_makes_a_backup_at_once(server):

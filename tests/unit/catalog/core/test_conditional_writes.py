@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.common.model.access import AdmitNode, BeginAccess, Membership, NoteMember, SetSecrets, Token
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Check, Node, Service
 from rostra.common.model.keys import CatalogVerb, CheckOperation, NodeOperation, ServiceOperation, Transaction
@@ -13,7 +13,7 @@ from rostra.common.model.links import ClusterLink, SetLink
 from ..helpers import ID_1, ID_2, Book, op
 
 LINK = ClusterLink("far", ID_1, "key", "member", "dc2", "server", ())
-SECRETS = Heritage("a", "k", (b"g",), "consul.")
+SECRETS = ClusterSecrets("a", "k", (b"g",), "consul.")
 TOKEN = Token(ID_1, "aaaaaaaa-0000-4000-8000-00000000000a")
 OTHER_TOKEN = Token(ID_2, "aaaaaaaa-0000-4000-8000-00000000000b")
 INDEX = 2

@@ -24,7 +24,7 @@ from rostra.catalog.backup.mark import recovery_mark
 from rostra.catalog.links.outgoing import OutgoingLinks
 from rostra.catalog.links.reader import LinkReader
 from rostra.common.admission.invitation import LinkInvite
-from rostra.common.model.admission import MAX_FORMER, Heritage
+from rostra.common.model.admission import MAX_FORMER, ClusterSecrets
 from rostra.common.model.links import LinkState
 from rostra.common.model.servers import Datacenter
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unavailable, Unsupported
@@ -36,9 +36,9 @@ from ..conftest import ADMISSION, stop
 LIFETIME = timedelta(days=10)
 
 
-def new_secrets() -> Heritage:
+def new_secrets() -> ClusterSecrets:
     authority = new_authority()
-    return Heritage(authority.certificate.decode(), authority.key.decode(), (bytes(32),), "consul.")
+    return ClusterSecrets(authority.certificate.decode(), authority.key.decode(), (bytes(32),), "consul.")
 
 
 class Provider:
@@ -60,7 +60,7 @@ class Provider:
     async def __aexit__(self, *_):
         self._server.close()
 
-    def use(self, secrets: Heritage) -> None:
+    def use(self, secrets: ClusterSecrets) -> None:
         self.secrets, key = secrets, make_key()
         self._file.write_bytes(key + self._certify("server", public_part(key)))
         self._tls.load_cert_chain(self._file)
@@ -102,9 +102,11 @@ async def provider(tmp_path):
 @pytest.fixture
 async def parts():
     secrets = new_secrets()
-    world = await start(AccessSettings(check_rules=check_rules, denies_by_default=True), replace(ADMISSION, heritage=lambda: secrets))
+    world = await start(
+        AccessSettings(check_rules=check_rules, denies_by_default=True), replace(ADMISSION, cluster_secrets=lambda: secrets)
+    )
     await world.show_issuer()
-    await world.until(lambda: world.role.driver.state.store.access.heritage is not None)
+    await world.until(lambda: world.role.driver.state.store.access.cluster_secrets is not None)
     yield world.role._parts
     await stop(world.task)
 
@@ -143,7 +145,7 @@ async def test_bad_input_is_refused_before_the_provider_is_asked(reader, provide
         ((text, parts.identity.datacenter), "own datacenter"),
         ((text, "federated"), "WAN"),
         ((text[:-5],), "incomplete"),
-        ((provider.invite(fingerprint=parts.heritage().fingerprints[0]).text,), "own CA"),
+        ((provider.invite(fingerprint=parts.cluster_secrets().fingerprints[0]).text,), "own CA"),
         ((provider.invite(addresses=("nonsense",)).text,), "no valid address"),
         ((provider.invite(domain="a\0b").text,), "no valid address"),
     ):

@@ -53,9 +53,9 @@ async def test_a_restore_keeps_current_links_and_brings_back_no_removed_one(in_c
     assert [": removed." in each for each in restored.warnings] == [True]
 
 
-@pytest.mark.parametrize("heritage", [THEIRS, None], ids=["secure", "open"])
-async def test_another_clusters_links_are_never_restored(heritage) -> None:
-    cluster = Cluster("other", heritage, level=7)
+@pytest.mark.parametrize("cluster_secrets", [THEIRS, None], ids=["secure", "open"])
+async def test_another_clusters_links_are_never_restored(cluster_secrets) -> None:
+    cluster = Cluster("other", cluster_secrets, level=7)
     restored = await cluster.restore(linked("one", "west").backup())
     assert ids(cluster) == {}
     assert restored.warnings[-1].startswith("Skipped links")

@@ -20,7 +20,7 @@ from rostra.common.model.access import (
     Token,
 )
 from rostra.common.model.access import RemoveAccess as Remove
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
 from rostra.common.model.changes import Command, CommandGroup
@@ -84,7 +84,7 @@ TOUCHED: list[tuple[Command, list[Change]]] = [
     (NoteMember("accessor", 1, Membership()), [Change("renew", "node", id="accessor")]),
     (SetLink(ClusterLink("east", "id", "key", "link-west", "dc1", "server.dc1.consul", ("ca",))), [Change("set", "link", "east")]),
     (RemoveLink("east"), [Change("delete", "link", "east")]),
-    (SetSecrets(Heritage("a", "k", (), "consul.")), [Change("set", "secrets of the cluster")]),
+    (SetSecrets(ClusterSecrets("a", "k", (), "consul.")), [Change("set", "secrets of the cluster")]),
     (HistoryChange(HISTORY_VERB_ENABLE, b"a/", 5), [Change("enable", "key history", "a/")]),
     (HistoryChange(HISTORY_VERB_DISABLE, b"a/"), [Change("disable", "key history", "a/")]),
     (HistoryChange(HISTORY_VERB_PURGE, b"a/b"), [Change("purge", "key history", "a/b")]),

@@ -10,13 +10,13 @@ from rostra.common.backup.newest import shown_time
 from rostra.common.backup.schedule import file_name
 from rostra.common.backup.seal import new_key, seal
 from rostra.common.backup.sources import Keys, open_stored
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.errors import BadRequest
 
 A, B, C = (f"{letter * 8}-0000-4000-8000-000000000000" for letter in "abc")
 START_S, FUTURE_S = 1_700_000_000, 5_000_000_000
 KEY, RECIPIENT = new_key()
-SECRETS = Heritage("ca", "key", (), "consul")
+SECRETS = ClusterSecrets("ca", "key", (), "consul")
 
 
 class Place:
@@ -25,11 +25,11 @@ class Place:
         self.path.mkdir()
         self.key.write_text(KEY)
 
-    def save(self, cluster, index, at_s, name="", *, server="s1", to=RECIPIENT, datacenter="dc1", heritage=SECRETS, ancestors=UNSET):
+    def save(self, cluster, index, at_s, name="", *, server="s1", to=RECIPIENT, datacenter="dc1", cluster_secrets=SECRETS, ancestors=UNSET):
         """Without a name, as the schedule does."""
         time_s = START_S + at_s
         meta = Meta(id="1", cluster=cluster, datacenter=datacenter, index=index, term=1, time=shown_time(time_s), software="rostra",
-                    heritage=heritage, ancestors=ancestors)  # fmt: skip
+                    heritage=cluster_secrets, ancestors=ancestors)  # fmt: skip
         parts = ArchiveWriter(meta).consuls_file([], 0)
         file = self.path / (name or file_name(f"{datacenter}-{cluster[:8]}-{server}-", time_s, is_sealed=bool(to)))
         file.write_bytes(b"".join(seal(parts, to) if to else parts))

@@ -16,7 +16,7 @@ from rostra.common.backup.places import Bucket, Directory
 from rostra.common.backup.schedule import file_name
 from rostra.common.backup.seal import new_key
 from rostra.common.backup.sources import KEY_VARIABLE, Keys, list_backups, open_backup, open_stored
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import ClusterSecrets
 from rostra.errors import BadRequest
 
 from .destination import FUTURE_S, RECIPIENT, START_S, A, B, C, Place
@@ -64,7 +64,7 @@ def test_a_cluster_that_has_begun_anew_does_not_hide_the_lost_one(place, name):
 def test_a_restored_cluster_continues_all_before_it(place, first_key):
     place.save(A, 900, 0, to=first_key)
     place.save(B, 3, 10)
-    second = place.save(B, 9, 20, heritage=Heritage("ca", "key", (), "consul", ancestors=(A,)))  # as version 0.4 wrote it
+    second = place.save(B, 9, 20, heritage=ClusterSecrets("ca", "key", (), "consul", ancestors=(A,)))  # as version 0.4 wrote it
     assert place.chosen() == (second,)
     third = place.save(C, 5, 30, ancestors=(A, B))
     assert place.chosen() == (third,)
