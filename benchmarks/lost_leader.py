@@ -120,7 +120,7 @@ def harm_leader(undo: ExitStack, lan: Lan, agents: Sequence[Agent], fault: str) 
         undo.callback(leader.process.send_signal, signal.SIGCONT)
     else:
         lan.partition([leader.node], [name for name in NODES if name != leader.node])
-        undo.callback(lan.mend_all)
+        undo.callback(lan.repair_all)
 
 
 def run_trial(contender: str, fault: str, together: threading.Barrier) -> page.Trial:

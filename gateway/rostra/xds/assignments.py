@@ -219,7 +219,7 @@ class Assignments(Part):
             except PermissionDenied as error:
                 if key.token:
                     raise
-                shared.seen = ()  # the agent's token is unknown, which the client cannot mend by connecting again
+                shared.seen = ()  # the agent's token is unknown, which the client cannot repair by connecting again
                 await _refuse(shared, key, str(error))
             await asyncio.sleep(RETRY_S)
 

@@ -117,7 +117,7 @@ def test_a_client_that_was_cut_off_together_with_a_removed_server_returns(site: 
     eventually(lambda: living(desk.serves()) == {"s1", "s2"}, SOON_S)
     desk.cli("node", "remove", "s3")
     assert not gossip_keys(desk) & gossip_keys(away)
-    site.lan.mend_all()
+    site.lan.repair_all()
     eventually(lambda: gossip_keys(away) == gossip_keys(desk) and living(desk) == {"s1", "s2", "away"}, SOON_S)
     away.serves()
     assert not gossip_keys(desk) & gossip_keys(site["s3"])

@@ -51,7 +51,7 @@ def started(lan: Lan, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Flee
 @pytest.fixture
 def fleet(started: Fleet, lan: Lan) -> Fleet:
     """The same, whole."""
-    lan.mend_all()
+    lan.repair_all()
     started.start()
     started.wait_until_whole(TOGETHER_S)
     return started
@@ -102,7 +102,7 @@ def only_with(server: Node, clients: Sequence[Node], fleet: Fleet, lan: Lan) -> 
     eventually(lambda: all(server_of(client, fleet) is server for client in clients), TOGETHER_S, f"the clients are at {server.node}")
     yield
     for link in links:
-        lan.mend(*link)
+        lan.repair(*link)
 
 
 def note(what: str, condition: Callable[[], object], watch: Stopwatch) -> None:
@@ -184,7 +184,7 @@ def test_without_a_majority_the_server_that_is_left_answers_although_it_lacks_a_
     all_show([client], "newer-here", NEW)
     for server in (leader, follower):
         server.kill()
-    lan.mend_all()
+    lan.repair_all()
 
     watch = Stopwatch()
     print()

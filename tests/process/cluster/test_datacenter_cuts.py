@@ -137,7 +137,7 @@ def follows_the_majority(east, west, fault, name) -> None:
 def cut_from_peers(lan, server):
     lan.partition([server.node], set(EAST) - {server.node})
     yield
-    lan.mend_all()
+    lan.repair_all()
 
 
 @contextlib.contextmanager

@@ -47,14 +47,14 @@ def started(lan: Lan, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Flee
 def fleet(started: Fleet, lan: Lan, request: pytest.FixtureRequest) -> Iterator[Fleet]:
     """The same, whole, and both services known to every node."""
     try:
-        lan.mend_all()
+        lan.repair_all()
         started.wait_until_whole(TOGETHER_S)
         for node in started.nodes.values():
             in_dns(node, web=started.nodes["c1"], db=started.nodes["c2"])
             assert node.api.get("/v1/catalog/service/web").json()[0]["Node"] == "c1", "known to its gateway too"
         yield started
     finally:
-        lan.mend_all()
+        lan.repair_all()
         if request.session.testsfailed:
             print(started.output)
 
@@ -109,7 +109,7 @@ def test_three_sides_say_what_they_cannot_reach_and_are_together_again_with_what
         in_dns(node, web=lonely, db=other)
     assert other.api.put("/v1/agent/service/register", {"Name": "late", "Port": 81}).status_code == 200
 
-    lan.mend_all()
+    lan.repair_all()
     fleet.wait_until_whole(TOGETHER_S)
     for node in fleet.nodes.values():
         in_dns(node, web=lonely, db=other, late=other)

@@ -18,7 +18,7 @@ AWAY_S = 6.0
 
 @dataclass(frozen=True)
 class Fault:
-    """``happens`` returns when all is mended, with the name of the server that was its victim. ``writes_s`` and ``reads_s`` hold for the
+    """``happens`` returns when all is repaired, with the name of the server that was its victim. ``writes_s`` and ``reads_s`` hold for the
     others, on a machine with cores to spare."""
 
     happens: Callable[[Etcd, Site], str]

@@ -135,7 +135,7 @@ def cut_off_the_leader(site: Site) -> None:
     eventually(has_lasted, SOON_S, "the others have failed the old leader")
     assert wrong_answers == []
     assert not is_well(site[leader])
-    site.lan.mend_all()
+    site.lan.repair_all()
 
 
 def fill_etcd_while_a_service_fails(scene: Scene) -> None:

@@ -169,7 +169,7 @@ def dns_keeps_the_living(history: History) -> list[str]:
 
 
 def intruders_change_nothing(history: History) -> list[str]:
-    """Not even for a moment: the first machine would mend the damage with its next full sync, within the limit of a comparison."""
+    """Not even for a moment: the first machine would repair the damage with its next full sync, within the limit of a comparison."""
     return [str(call) for call in history.of(Kind.INTRUSION) if call.value]
 
 
@@ -293,7 +293,7 @@ def revoked_tokens_write_nothing(history: History) -> list[str]:
 
 def _may_have_ended(history: History, clocks: Sequence[Fault], term: Term, call: Call) -> bool:
     is_undone = any(each.copied_s - WAKE_LIMIT_S < term.began_s < each.put_back_s < call.ended_s for each in history.rollbacks)
-    return is_undone or any(fault.began_s <= call.ended_s and term.began_s <= fault.mended_s for fault in clocks)
+    return is_undone or any(fault.began_s <= call.ended_s and term.began_s <= fault.repaired_s for fault in clocks)
 
 
 def stuck_leaders_are_replaced(history: History) -> list[str]:
@@ -304,7 +304,7 @@ def stuck_leaders_are_replaced(history: History) -> list[str]:
         beside = [fault for fault in history.faults if fault.began_s < stall.ended_s and fault.whole_s > stall.began_s]
         others = [fault for fault in beside if fault.name not in HARMLESS and fault.name != stall.fault]
         lasting = [fault for fault in others if fault.name in (SOME_STAY_OFF, FILL_ETCD) or stall.agent in fault.agents]
-        free_s = max([stall.began_s, *(fault.whole_s if fault in lasting else fault.mended_s + limit_s for fault in others)])
+        free_s = max([stall.began_s, *(fault.whole_s if fault in lasting else fault.repaired_s + limit_s for fault in others)])
         leads = [
             call for call in history.of(Kind.LEADER) if call.value == stall.agent and free_s < call.began_s < call.ended_s < stall.ended_s
         ]

@@ -74,7 +74,7 @@ class Faults:
             "the leader hears nothing": lambda it: self._divide(it, [it.cast.leader], lambda one, others: lan.silence(others, one)),
             "delay packets": self._delay_packets,
             "lose packets": self._lose_packets,
-            "links come and go": lambda it: self._cut_and_mend(it, self._for(it, 3, 6), 4),
+            "links come and go": lambda it: self._cut_and_repair(it, self._for(it, 3, 6), 4),
             "fill a disk": lambda it: self._fill(it, it.rng.sample([*fleet.all, it.cast.leader], 1)),
             "fill all disks": lambda it: self._fill(it, fleet.all),
             "large values, a restart": self._flood_and_restart,
@@ -124,7 +124,7 @@ class Faults:
             return server.paused(role)
         return self._parted(server, role, [server])
 
-    def mend_lasting(self) -> None:
+    def repair_lasting(self) -> None:
         while self.lasting:
             self.lasting.pop().__exit__(None, None, None)
 
@@ -283,12 +283,12 @@ class Faults:
 
     @contextlib.contextmanager
     def _harming_links(self) -> Iterator[None]:
-        """The last of two faults mends the links of both."""
+        """The last of two faults repairs the links of both."""
         self._network_faults += 1
         yield
         self._network_faults -= 1
         if not self._network_faults:
-            self._fleet.lan.mend_all()
+            self._fleet.lan.repair_all()
 
     async def _divide(
         self, strike: Strike, side: Sequence[Machine], cut: Callable[[list[str], list[str]], None], among: Sequence[Machine] = ()
@@ -321,15 +321,15 @@ class Faults:
         """By chance where netem does it; else bursts of loss on some links at a time, over and over."""
         hold_s = self._for(strike, 4, 10)
         if not self._fleet.lan.has_netem:
-            await self._cut_and_mend(strike, hold_s, 2)
+            await self._cut_and_repair(strike, hold_s, 2)
             return
         with self._harming_links():
             for host in hosts_of(strike.hit(self._fleet.machines)):
                 self._fleet.lan.lose(host)
             await asyncio.sleep(hold_s)
 
-    async def _cut_and_mend(self, strike: Strike, seconds: float, cut: int) -> None:
-        """Some links are cut at each step, and about a third of all mended."""
+    async def _cut_and_repair(self, strike: Strike, seconds: float, cut: int) -> None:
+        """Some links are cut at each step, and about a third of all repaired."""
         lan, until = self._fleet.lan, self._history.now_s() + seconds
         names = hosts_of(strike.hit(self._fleet.machines))
         links = [(here, there) for here in names for there in names if here != there]
@@ -338,7 +338,7 @@ class Faults:
                 for link in strike.rng.sample(links, cut):
                     lan.cut(*link)
                 for link in strike.rng.sample(links, len(links) // 3):
-                    lan.mend(*link)
+                    lan.repair(*link)
                 await asyncio.sleep(0.1)
 
     # Storage

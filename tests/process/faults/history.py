@@ -62,13 +62,13 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Something bad, from its beginning until it was mended and every agent told the truth again; ``wanting`` is the last thing that was
-    not yet as it should be after mending. ``agents`` are the victims."""
+    """Something bad, from its beginning until it was repaired and every agent told the truth again; ``wanting`` is the last thing that was
+    not yet as it should be after repairing. ``agents`` are the victims."""
 
     name: str
     agents: tuple[str, ...]
     began_s: float
-    mended_s: float
+    repaired_s: float
     whole_s: float
     wanting: str = ""
 

@@ -38,7 +38,7 @@ class Nemesis:
         self._kinds = {**self._faults.by_name(), **self._scenes.by_name(), **Surroundings(fleet, history, calls).by_name()}
 
     async def run(self, seed: int, rounds: Sequence[Round]) -> None:
-        """What lasts after the last round is not mended. Raises ``Untrue``."""
+        """What lasts after the last round is not repaired. Raises ``Untrue``."""
         await self._comparison.until_true()
         await self._comparison.until_well()
         for number, names in enumerate(rounds, 1):
@@ -89,7 +89,7 @@ class Nemesis:
         await asyncio.sleep(after_s)
         strike.began_s = self._history.now_s()
         await self._kinds[strike.name](strike)
-        strike.mended_s = self._history.now_s()
+        strike.repaired_s = self._history.now_s()
 
     async def _recover(self, limit_s: float, *, is_last: bool) -> str:
         wanting = await self._comparison.until_true(limit_s)
@@ -103,7 +103,7 @@ class Nemesis:
         ]
         if is_last:
             return wanting
-        self._faults.mend_lasting()
+        self._faults.repair_lasting()
         return await self._comparison.until_true()
 
     def _record(self, strikes: Sequence[Strike], wanting: str) -> None:
@@ -111,4 +111,4 @@ class Nemesis:
         self._history.note_pressure()
         for strike in strikes:
             victims = tuple(agent.name for agent in strike.victims)
-            self._history.faults.append(Fault(strike.name, victims, min(strike.began_s, now), min(strike.mended_s, now), now, wanting))
+            self._history.faults.append(Fault(strike.name, victims, min(strike.began_s, now), min(strike.repaired_s, now), now, wanting))

@@ -59,10 +59,10 @@ def _table_of_verdicts(verdicts: Mapping[str, Sequence[str]]) -> str:
 
 
 def _table_of_healing(history: History) -> str:
-    """What took longest from mending until all was whole, and what was the last thing wanting."""
-    faults = sorted(history.faults, key=lambda fault: fault.mended_s - fault.whole_s)[:10]
+    """What took longest from repairing until all was whole, and what was the last thing wanting."""
+    faults = sorted(history.faults, key=lambda fault: fault.repaired_s - fault.whole_s)[:10]
     rows = [
-        f"<tr><td>{fault.whole_s - fault.mended_s:.1f} s</td><td>{escape(fault.name)} at {fault.began_s:.0f} s</td>"
+        f"<tr><td>{fault.whole_s - fault.repaired_s:.1f} s</td><td>{escape(fault.name)} at {fault.began_s:.0f} s</td>"
         f"<td>{escape(' '.join(fault.agents))}</td><td>{escape(fault.wanting)}</td></tr>"
         for fault in faults
     ]
@@ -84,10 +84,12 @@ def _timeline(history: History) -> str:
         y = 20 + row * ROW
         parts.append(f'<text x="{LEFT - 8}" y="{y + 11}" text-anchor="end">{escape(name)}</text>')
         for fault in (each for each in history.faults if each.name == name):
-            x, mended, whole = place(fault.began_s), place(fault.mended_s), place(fault.whole_s)
-            title = f"<title>{escape(' '.join(fault.agents))}: {fault.began_s:.1f} s to {fault.mended_s:.1f} s</title>"
-            parts.append(f'<rect x="{x:.1f}" y="{y}" width="{max(1.0, mended - x):.1f}" height="12" fill="#dc2626">{title}</rect>')
-            parts.append(f'<rect x="{mended:.1f}" y="{y}" width="{max(0.0, whole - mended):.1f}" height="12" fill="#fca5a5">{title}</rect>')
+            x, repaired, whole = place(fault.began_s), place(fault.repaired_s), place(fault.whole_s)
+            title = f"<title>{escape(' '.join(fault.agents))}: {fault.began_s:.1f} s to {fault.repaired_s:.1f} s</title>"
+            parts.append(f'<rect x="{x:.1f}" y="{y}" width="{max(1.0, repaired - x):.1f}" height="12" fill="#dc2626">{title}</rect>')
+            parts.append(
+                f'<rect x="{repaired:.1f}" y="{y}" width="{max(0.0, whole - repaired):.1f}" height="12" fill="#fca5a5">{title}</rect>'
+            )
     parts.append(_shifts(history, end_s, 20 + len(names) * ROW, place))
     top = 20 + (len(names) + 1) * ROW + 20
     for label, kinds, colour in GROUPS:

@@ -41,7 +41,7 @@ class Revocations:
         others = [each for each in (*self._fleet.servers, *self._fleet.etcd.members) if each is not follower]
         self._fleet.lan.partition(hosts_of([follower]), hosts_of(others))
         yield
-        self._fleet.lan.mend_all()
+        self._fleet.lan.repair_all()
 
     async def _revoke_during(self, fault, leader):
         operate = partial(self._insist, leader)

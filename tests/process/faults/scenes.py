@@ -122,7 +122,7 @@ class Scenes:
         await self._demand(is_alive)
         await self.compare_external()
         services.cut_off_runners.clear()
-        fleet.lan.mend_all()
+        fleet.lan.repair_all()
         await self._comparison.until_true(AFTER_SPLIT_LIMIT_S)
         if (after := await self.compare_external()) != before:
             self._history.verdicts[EXTERNAL].append(f"checks that never failed were written: their indexes went from {before} to {after}")
@@ -158,7 +158,7 @@ class Scenes:
         self._fleet.lan.partition(hosts_of([server]), hosts_of(each for each in others if each is not server))
         with self._comparison.without(server, is_reachable=False):
             yield
-        self._fleet.lan.mend_all()
+        self._fleet.lan.repair_all()
 
     async def _copy_a_policy(self, text: str) -> None:
         name = f"marker-{text[:8]}"

@@ -42,7 +42,7 @@ class Strike:
     cast: Cast
     victims: list[Machine] = field(default_factory=list)
     began_s: float = math.inf
-    mended_s: float = math.inf
+    repaired_s: float = math.inf
 
     def hit(self, machines: Sequence[Victim]) -> Sequence[Victim]:
         self.victims = list(machines)

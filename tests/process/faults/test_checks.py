@@ -75,7 +75,7 @@ def test_a_dead_client_in_dns_is_found_once_all_agents_knew_it() -> None:
     assert problem.startswith("[20.00 to 20.10 s at s1: dns")
 
 
-def test_damage_by_an_intruder_is_found_although_it_was_mended() -> None:
+def test_damage_by_an_intruder_is_found_although_it_was_repaired() -> None:
     found = history(*(Call(Kind.INTRUSION, "c1", "web", at, at + 1, True, text) for at, text in enumerate(["", "seen c1:99", ""])))
     (problem,) = checks.intruders_change_nothing(found)
     assert "c1:99" in problem

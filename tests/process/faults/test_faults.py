@@ -145,7 +145,7 @@ def _reasons(error: BaseException) -> list[str]:
 def _summary(title: str, history: History, verdicts: Mapping[str, Sequence[str]]) -> str:
     lines = [f"{title}: {len(history.calls)} calls in {history.now_s():.0f} s"]
     for fault in history.faults:
-        times = f"{fault.began_s:6.1f} to {fault.mended_s:5.1f} s, over at {fault.whole_s:5.1f} s"
+        times = f"{fault.began_s:6.1f} to {fault.repaired_s:5.1f} s, over at {fault.whole_s:5.1f} s"
         lines.append(f"{times}: {fault.name} [{' '.join(fault.agents)}]")
     for name, problems in verdicts.items():
         if problems:

@@ -139,7 +139,7 @@ class Lan:
             self._cut.add((sender, receiver))
             _batch(self.hosts[sender].namespace, [self._entry(sender, receiver)])
 
-    def mend(self, sender: str, receiver: str) -> None:
+    def repair(self, sender: str, receiver: str) -> None:
         if (sender, receiver) in self._cut:
             self._cut.discard((sender, receiver))
             _batch(self.hosts[sender].namespace, [self._entry(sender, receiver)])
@@ -163,7 +163,7 @@ class Lan:
         """Some packets of what it sends are lost. Needs netem."""
         self._shape(sender, LOSSY)
 
-    def mend_all(self) -> None:
+    def repair_all(self) -> None:
         cut, self._cut = sorted(self._cut), set()
         for sender, links in itertools.groupby(cut, lambda link: link[0]):
             _batch(self.hosts[sender].namespace, [self._entry(*link) for link in links])

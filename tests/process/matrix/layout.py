@@ -98,7 +98,7 @@ class Layout:
         self._filter(target, f"-A INPUT -s {self.address(origin)} -p udp -j DROP")
 
     def repair_network(self):
-        self.lan.mend_all()
+        self.lan.repair_all()
         for host in sorted(self._filtered):
             self._filter(host, "-F")
         self._filtered.clear()

@@ -20,7 +20,7 @@ FENCES = "a fencing token does not grow"
 KNOWS_PAST = "an empty cluster is not told from the lost one"
 NOTICES = "the loss of a backup is not noticed"
 ENDS = "a client holds up a rotation"
-MENDS = "a damaged file is neither replaced nor named"
+REPAIRS = "a damaged file is neither replaced nor named"
 COMMAND = "a command of the guides fails"
 BUG = "the product raises an unexpected error"
 

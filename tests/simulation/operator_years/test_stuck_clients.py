@@ -21,7 +21,7 @@ SKIPPED = "Treated as off, for not taking the new secrets in time: c1."
         (closed_port, ("gossip-key",)),
     ],
 )
-def test_a_rotation_waits_once_for_a_stuck_client_and_names_it_and_the_client_returns_when_it_is_mended(fault, command):
+def test_a_rotation_waits_once_for_a_stuck_client_and_names_it_and_the_client_returns_when_it_is_repaired(fault, command):
     with Site() as site:
         years = Years(site)
         for each in ("begin 1", "admit c2"):

@@ -35,9 +35,9 @@ from .rules import (
     GAINS,
     GRANTS,
     KNOWS_PAST,
-    MENDS,
     NOTICES,
     RECOVERS,
+    REPAIRS,
     RETURNS,
     Broken,
     essentials,
@@ -292,11 +292,11 @@ class Years:
         if path in faults.UNIQUE_FILES:
             self.site.sleep(1)
             is_named = isinstance(machine.exit, RostraError) and str(file) in str(machine.exit) and "invitation" in str(machine.exit)
-            require(MENDS, "" if is_named else f"{name} exits with {machine.exit!r}")
+            require(REPAIRS, "" if is_named else f"{name} exits with {machine.exit!r}")
             file.write_bytes(copy)
             machine.start()
         self._wait_until_admitted(machine)
-        require(MENDS, f"{path} is still damaged" if file.read_bytes() == faults.DAMAGES[how](copy) else "")
+        require(REPAIRS, f"{path} is still damaged" if file.read_bytes() == faults.DAMAGES[how](copy) else "")
 
     def lose_backup(self, how):
         """Rule 8: the newest backup of each server is ``cut`` or ``deleted``. A deleted one is replaced only once in an interval."""

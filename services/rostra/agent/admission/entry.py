@@ -20,10 +20,10 @@ from msgspec.structs import replace
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import Admit, Answer
 from rostra.agent.admission.keys import NodeKeys, new_authority
-from rostra.agent.admission.mending import Mending, is_whole
 from rostra.agent.admission.newcomer import AdmitFor, Newcomer, any_server
 from rostra.agent.admission.one_directory import has_catalogs_directory, only_writer, wait_for_files
 from rostra.agent.admission.proof import signed
+from rostra.agent.admission.repair import Repair, is_whole
 from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.authority import certify, fingerprint, public_part, read_public_key
 from rostra.agent.tls.connector import CertificateNames
@@ -62,19 +62,19 @@ async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environm
     settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
     admission, directory = settings.admission, keys.directory
     last = directory.credentials if admission.is_on else directory.client_authorities if admission.issues else directory.certificate
-    mending = Mending(settings, keys, environment)
+    repair = Repair(settings, keys, environment)
     if settings.roles.is_replica:
         await _join(settings, keys, read_invitation(admission.invite), environment)
         return
     if not settings.writes_admission_files:
         await wait_for_files(settings, last)
-        await mending.wait_for_writer()
+        await repair.wait_for_writer()
         await wait_for_files(settings, last)  # with auto_encrypt, the writer may begin anew
         return
-    if last.exists() and mending.damaged():
+    if last.exists() and repair.damaged():
         with _locked(settings):
-            await mending.mend()
-    mending.check_admin_env()
+            await repair.repair()
+    repair.check_admin_env()
     if not last.exists():
         _refuse_used_directory(settings)
         with _locked(settings) as held:

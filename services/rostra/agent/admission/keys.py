@@ -1,5 +1,5 @@
 """Writes and reads the keys and certificates of a node. Each file is replaced atomically, and the node's key never changes. A server has
-all secrets in one file, from which it mends the others at its start."""
+all secrets in one file, from which it repairs the others at its start."""
 
 from __future__ import annotations
 

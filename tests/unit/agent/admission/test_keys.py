@@ -122,7 +122,7 @@ async def test_status_does_not_ask_to_replace_a_certificate_that_renews_itself()
     assert [(await advice(each)).startswith("Replace the files") for each in (None, timedelta(hours=1))] == [True, False]
 
 
-def test_a_server_mends_its_files_after_a_crash_between_them(tmp_path: Path) -> None:
+def test_a_server_repairs_its_files_after_a_crash_between_them(tmp_path: Path) -> None:
     keys = NodeKeys(load(["-server", "-init", "-node=one", "-bind=127.0.0.1", f"-data-dir={tmp_path}"], {}).settings)
     keys.keep_cluster_secrets(old := after_changes(0), NAMES)
     assert not keys.certify_server(NAMES, is_due=False)

@@ -35,14 +35,14 @@ from rostra.gossip.storage import PoolStorage
 
 log = logging.getLogger("rostra.agent")
 
-MENDED: Final = "a damaged file was replaced"
+REPAIRED: Final = "a damaged file was replaced"
 ADMIN_ADVICE: Final = (
     "copy it from where you keep the management token. If there is no other copy, create a new one "
     "(docs/guides/operate/access-control.md), or move the file away"
 )
 
 
-class Mending:
+class Repair:
     """For a node whose first start is over. The methods may block, because nothing else runs yet."""
 
     def __init__(self, settings: Settings, keys: NodeKeys, environment: Environment) -> None:
@@ -52,7 +52,7 @@ class Mending:
         self._environment = environment
 
     def damaged(self) -> list[Path]:
-        """The files that ``mend`` would replace. Raises ``RostraError`` for damage that only the operator can mend."""
+        """The files that ``repair`` would replace. Raises ``RostraError`` for damage that only the operator can repair."""
         directory, admission = self._directory, self._settings.admission
         if not admission.is_on:
             return self._damaged_of_auto_encrypt()
@@ -69,20 +69,20 @@ class Mending:
                 readers[directory.secrets] = _secrets
         return [file for file, read in readers.items() if not is_whole(file, read)] + self._damaged_keyrings()
 
-    async def mend(self) -> None:
+    async def repair(self) -> None:
         """The caller must hold the lock of the directory. Waits while it needs a server and none answers. Raises ``RostraError``."""
         damaged = self.damaged()
         if not self._settings.admission.is_on:
-            self._mend_auto_encrypt(damaged)
+            self._repair_auto_encrypt(damaged)
         else:
             credentials = self._directory.read_credentials()
             assert credentials is not None, "the node is admitted"
             if self._directory.key in damaged:
                 replace_file(self._directory.key, self._settings.admission.node_key)
             if damaged != [self._directory.key]:
-                await self._mend_secrets(credentials, damaged)
+                await self._repair_secrets(credentials, damaged)
         for file in damaged:
-            log.warning(MENDED, extra={"file": file})
+            log.warning(REPAIRED, extra={"file": file})
 
     async def wait_for_writer(self) -> None:
         """For a process that only reads the files."""
@@ -116,7 +116,7 @@ class Mending:
                 damaged.append(storage.keyring_file)
         return damaged
 
-    async def _mend_secrets(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> None:
+    async def _repair_secrets(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> None:
         """The node reports when it runs, and then gets what has changed since these secrets."""
         secrets = self._own_secrets(credentials, damaged) if credentials.is_server else None
         if secrets is None:
@@ -203,7 +203,7 @@ class Mending:
             )
         return damaged
 
-    def _mend_auto_encrypt(self, damaged: Sequence[Path]) -> None:
+    def _repair_auto_encrypt(self, damaged: Sequence[Path]) -> None:
         """The running node fetches the CAs of the other servers, and a client also its certificate. The caller begins that anew."""
         directory = self._directory
         if self._settings.admission.issues:

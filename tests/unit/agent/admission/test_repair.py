@@ -10,7 +10,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
 from msgspec.structs import replace
 
-from rostra.agent.admission import mending, reporter
+from rostra.agent.admission import repair, reporter
 from rostra.agent.admission.entry import enter, new_cluster_secrets
 from rostra.agent.admission.exchange import Renew, ask
 from rostra.agent.tls.authority import make_key, public_part
@@ -36,7 +36,7 @@ OF_SERVERS = [*OF_CLIENTS, "admission/authority-key.pem", "admission/secrets.jso
 
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch):
-    for module, name in ((keeper, "LOOK_S"), (admissions, "TRY_AGAIN_S"), (reporter, "LOOK_S"), (mending, "TRY_AGAIN_S")):
+    for module, name in ((keeper, "LOOK_S"), (admissions, "TRY_AGAIN_S"), (reporter, "LOOK_S"), (repair, "TRY_AGAIN_S")):
         monkeypatch.setattr(module, name, 0.01)
 
 
@@ -69,10 +69,10 @@ async def test_a_lone_server_makes_each_file_from_the_others(tmp_path, caplog):
     server.ask, secrets = nobody, server.keys.cluster_secrets()
     for file in each_damage(server.data, OF_SERVERS):
         await server.start()
-        assert files_of(caplog, mending.MENDED) == [file]
+        assert files_of(caplog, repair.REPAIRED) == [file]
         assert (server.keys.cluster_secrets(), server.keys.gossip_keys("wan")) == (secrets, secrets.gossip_keys)
     await server.start()
-    assert files_of(caplog, mending.MENDED) == []
+    assert files_of(caplog, repair.REPAIRED) == []
 
 
 async def test_a_changed_library_does_not_make_a_key_corrupt(tmp_path, monkeypatch):
@@ -88,7 +88,7 @@ async def test_a_changed_library_does_not_make_a_key_corrupt(tmp_path, monkeypat
 def test_an_encrypted_key_counts_as_corrupt(tmp_path, form):
     file = tmp_path / "key.pem"
     file.write_bytes(private_keys.load_private_key(make_key()).private_bytes(Encoding.PEM, form, BestAvailableEncryption(b"secret")))
-    assert not mending.is_whole(file, public_part)
+    assert not repair.is_whole(file, public_part)
 
 
 async def test_what_only_the_damaged_secrets_had_returns_with_the_first_report(site):
@@ -105,7 +105,7 @@ async def test_a_client_fetches_each_file_also_after_the_ca_has_changed(site, ca
     await site.rotate(SecretKind.AUTHORITY)
     for file in each_damage(client.data, [OF_CLIENTS[1], *OF_CLIENTS]):
         await client.start()
-        assert files_of(caplog, mending.MENDED) == [file]
+        assert files_of(caplog, repair.REPAIRED) == [file]
         assert client.keys.directory.authority.read_text() == site.secrets.authority
         assert client.keys.gossip_keys() == site.secrets.gossip_keys
 
@@ -189,7 +189,7 @@ async def test_with_auto_encrypt_only_the_ca_of_a_server_needs_the_operator(tmp_
         await start(*node)
         for file in each_damage(tmp_path / node[0] / "admission", names):
             await start(*node)
-            assert files_of(caplog, mending.MENDED) == [file]
+            assert files_of(caplog, repair.REPAIRED) == [file]
     for file in each_damage(tmp_path / "server" / "admission", ["authority.pem", "authority-key.pem"]):
         with pytest.raises(RostraError, match=f"{file} is damaged: move the directory {file.parent} away"):
             await start(*server)
