@@ -195,15 +195,15 @@ async def give_snapshot(address: str, size: int) -> int:
 async def catch_up(leader: str, late: str, name: str) -> float:
     """Adds an empty server; seconds until it has everything."""
     async with connect(leader) as channel, connect(late) as late_channel:
-        client, newcomer = ConsensusClient(channel, IDENTITY), ConsensusClient(late_channel, IDENTITY)
+        client, joining_node = ConsensusClient(channel, IDENTITY), ConsensusClient(late_channel, IDENTITY)
         wanted = (await client.get_status()).leadership.commit_index
         while True:
             with contextlib.suppress(RostraError):
-                store = (await newcomer.get_status(1.0)).store_id
+                store = (await joining_node.get_status(1.0)).store_id
                 break
         began = time.monotonic()
         await client.add_learner(RaftMember(name, store, name, late, False))
-        while (await newcomer.get_status()).leadership.commit_index < wanted:  # noqa: ASYNC110
+        while (await joining_node.get_status()).leadership.commit_index < wanted:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         return time.monotonic() - began
 

@@ -231,7 +231,7 @@ def measure_member(
 
 
 def is_at_rest(peers: Peers) -> bool:
-    """It has no news left to tell: a newcomer passes on whom it meets, each so often that it takes minutes."""
+    """It has no news left to tell: a joining node passes on whom it meets, each so often that it takes minutes."""
     packets = peers.counters["packets"]
     time.sleep(3.0)
     return peers.counters["packets"] - packets < 3 * REST_PACKETS_S

@@ -41,7 +41,7 @@ FOLLOWED = {
         ("admission/entry.py", "belongs to a cluster already"),
     ],
     "advice/test_identity.py::test_a_server_that_started_from_an_outdated_file_joins_with_the_current_one": [
-        ("admission/newcomer.py", "start this server with that file"),
+        ("admission/joining_node.py", "start this server with that file"),
     ],
     "advice/test_identity.py::test_a_server_gets_a_node_key_and_then_another_one": [
         ("layouts/node_key.py", "has a key of its own"),

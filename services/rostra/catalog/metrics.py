@@ -64,7 +64,7 @@ PROGRAMS_LOST: Final = Counter(
 TOPICS: Final = Gauge("rostra_catalog_published_topics_count", "Topics that are published")
 TOPIC_BYTES: Final = Gauge("rostra_catalog_published_bytes", "Estimated memory of the published topics and their last changes")
 WATCHES: Final = Gauge("rostra_catalog_watch_streams_count", "Watch streams")
-NEWCOMERS: Final = Gauge("rostra_catalog_newcomers_count", "New Watch streams queued until this server has capacity for them")
+JOINING_NODES: Final = Gauge("rostra_catalog_newcomers_count", "New Watch streams queued until this server has capacity for them")
 WRITES_PENDING: Final = Gauge("rostra_catalog_pending_writes_count", "Writes whose outcome is not known yet")
 READ_ROUNDS: Final = Counter(
     "rostra_catalog_read_rounds", "Rounds requested from consensus; a leader in this process needs none", ["consistency"]

@@ -503,7 +503,7 @@ class CatalogRole:
             metrics.count_tokens(store.access.tokens.by_auth_method)
             metrics.TOPICS.set(len(self.driver.publications))
             metrics.TOPIC_BYTES.set(self.driver.publications.size)
-            metrics.NEWCOMERS.set(len(self.stream_servicer.newcomers))
+            metrics.JOINING_NODES.set(len(self.stream_servicer.pending_streams))
             metrics.WRITES_PENDING.set(len(self.writes))
             await next_beat(REPORT_S)
 

@@ -103,7 +103,7 @@ def test_equal_servers_form_one_cluster_and_keep_it_through_lost_directories_and
         assert [each.name for each in site.machines for secret in hidden if secret in each.output] == []
 
 
-def test_six_processes_start_from_the_file_and_a_newcomer_passes_over_other_servers(tmp_path: Path) -> None:
+def test_six_processes_start_from_the_file_and_a_joining_node_passes_over_other_servers(tmp_path: Path) -> None:
     with site_in(tmp_path) as site:
         stranger = site.first("stranger")
         server, dead = site.machine("server"), site.machine("dead")

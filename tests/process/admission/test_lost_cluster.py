@@ -40,11 +40,11 @@ def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, chan
         assert (at_client.startswith("critical"), "rostra snapshot restore" in at_client) == (True, True)
         assert "directory admission" not in at_client + client.output
 
-        newcomer = site.machine("newcomer").start(f"-invite={server.invite()}").serves()
-        assert says(newcomer, "identity", "has begun empty").startswith("critical")
+        joining_node = site.machine("newcomer").start(f"-invite={server.invite()}").serves()
+        assert says(joining_node, "identity", "has begun empty").startswith("critical")
 
         server.cli("snapshot", "restore", f"-key-file={secrets}/backup.key", str(place / re.findall(r"last backup is (\S+)\.", said)[0]))
-        for machine in (server, client.serves(), newcomer):
+        for machine in (server, client.serves(), joining_node):
             says(machine, "identity", "passing")
         assert not list(place.glob("*.txt"))
 

@@ -36,7 +36,7 @@ def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 @pytest.fixture
-def newcomer(fleet: Fleet) -> Node:
+def joining_node(fleet: Fleet) -> Node:
     """A fourth server, that may not be started yet."""
     return fleet.nodes.get("s4") or fleet.add_server("s4")
 
@@ -116,32 +116,32 @@ def test_a_service_that_is_critical_for_longer_than_it_may_be_is_deregistered_fo
 
 
 @AS_AGENTS
-def test_a_server_that_comes_learns_first_and_votes_once_it_has_been_well_for_long_enough(fleet: Fleet, newcomer: Node) -> None:
-    client, three = fleet.nodes["c1"], [each for each in fleet.servers if each is not newcomer]
+def test_a_server_that_comes_learns_first_and_votes_once_it_has_been_well_for_long_enough(fleet: Fleet, joining_node: Node) -> None:
+    client, three = fleet.nodes["c1"], [each for each in fleet.servers if each is not joining_node]
     set_autopilot(client, "-server-stabilization-time=1h")
     fleet.start()
-    everywhere(fleet, {**all_votes(*three), newcomer.node: False})
-    for table in (client.cli("operator", "raft", "list-peers"), newcomer.consul("operator", "raft", "list-peers")):
-        assert listed(table) == {**{each.node: "true" for each in three}, newcomer.node: "false"}
-    eventually(lambda: state_of(client, newcomer.node) == ("non-voter", True), SOON_S, "it is well, and does not vote")
+    everywhere(fleet, {**all_votes(*three), joining_node.node: False})
+    for table in (client.cli("operator", "raft", "list-peers"), joining_node.consul("operator", "raft", "list-peers")):
+        assert listed(table) == {**{each.node: "true" for each in three}, joining_node.node: "false"}
+    eventually(lambda: state_of(client, joining_node.node) == ("non-voter", True), SOON_S, "it is well, and does not vote")
     health = client.api.get(HEALTH).json()
     assert {server["Name"]: server["Voter"] for server in health["Servers"]} == voters(client)
     client.api.register("written-meanwhile", "10.0.0.1")
-    eventually(lambda: "written-meanwhile" in newcomer.nodes("?stale"), SOON_S, "it has what the voters have")
+    eventually(lambda: "written-meanwhile" in joining_node.nodes("?stale"), SOON_S, "it has what the voters have")
     client.api.deregister("written-meanwhile")
-    eventually(lambda: stable_s(client, newcomer.node) > WELL_S, SOON_S, "it has been well for longer than a look of autopilot takes")
-    assert voters(client)[newcomer.node] is False
+    eventually(lambda: stable_s(client, joining_node.node) > WELL_S, SOON_S, "it has been well for longer than a look of autopilot takes")
+    assert voters(client)[joining_node.node] is False
     set_autopilot(client, "-server-stabilization-time=1s")
-    everywhere(fleet, all_votes(*three, newcomer))
-    assert set(listed(newcomer.cli("operator", "raft", "list-peers")).values()) == {"true"}
-    eventually(lambda: state_of(client, newcomer.node) in (("voter", True), ("leader", True)), SOON_S, "autopilot says so too")
+    everywhere(fleet, all_votes(*three, joining_node))
+    assert set(listed(joining_node.cli("operator", "raft", "list-peers")).values()) == {"true"}
+    eventually(lambda: state_of(client, joining_node.node) in (("voter", True), ("leader", True)), SOON_S, "autopilot says so too")
 
 
-def test_a_dead_server_is_removed_where_that_is_wanted_and_enough_others_vote(fleet: Fleet, newcomer: Node) -> None:
+def test_a_dead_server_is_removed_where_that_is_wanted_and_enough_others_vote(fleet: Fleet, joining_node: Node) -> None:
     fleet.start()
     everywhere(fleet, all_votes(*fleet.servers))
     client, leader = fleet.nodes["c1"], fleet.leader()
-    first, second = [server for server in fleet.followers() if server is not newcomer][:2]
+    first, second = [server for server in fleet.followers() if server is not joining_node][:2]
     set_autopilot(client, "-cleanup-dead-servers=false")
     first.kill()
     wait_until_given_up(leader, first)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from unittest import mock
 
 from rostra.agent.upstream import members
-from rostra.catalog.streams.newcomers import Newcomers
+from rostra.catalog.streams.pending_streams import PendingStreams
 from rostra.views.failover import core as failover
 from rostra.views.failover.core import Failover
 
@@ -28,7 +28,7 @@ def _soon_beside(self, demand):
 
 
 WITHOUT = {
-    "line": mock.patch.object(Newcomers, "enter", _at_once),
+    "line": mock.patch.object(PendingStreams, "enter", _at_once),
     "make-before-break": mock.patch.object(Failover, "_race", _break_before_make),
     "backoff": mock.patch.object(failover, "MAX_BACKOFF", 1),
     "spread": mock.patch.object(Failover, "_spread_s", return_value=0.0),

@@ -1,6 +1,6 @@
 """Connections, and the Watch and Write streams of a modelled server, after ``rostra.catalog.streams.servicer``.
 
-``Reports`` and ``Newcomers`` are the real ones. Topics have an index and no entries, and the network takes no time.
+``Reports`` and ``PendingStreams`` are the real ones. Topics have an index and no entries, and the network takes no time.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import grpc
 from grpc import aio
 from msgspec.structs import asdict
 
-from rostra.catalog.streams.newcomers import Newcomers
+from rostra.catalog.streams.pending_streams import PendingStreams
 from rostra.catalog.streams.reports import Listener, Reports
 from rostra.catalog.streams.servicer import WAKES_IN_A_TURN
 from rostra.common.access.modes import AccessMode
@@ -143,7 +143,7 @@ class Server(RaftNode):
         self.on_applied = self._publish
 
     def _boot(self) -> None:
-        self._reports, self._newcomers = Reports(), Newcomers(self._pause)
+        self._reports, self._joining_nodes = Reports(), PendingStreams(self._pause)
         self._watches: dict[int, Call] = {}
         self._due: dict[Call, Contact] = {}
         self._is_reporting = False
@@ -242,7 +242,7 @@ class Server(RaftNode):
 
     async def _enter(self, call: Call, opening: pb.WatchRequest) -> None:
         try:
-            await self._newcomers.enter()
+            await self._joining_nodes.enter()
         except Busy as error:
             call.fail(rpc_from_error(error))
         else:

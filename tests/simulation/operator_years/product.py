@@ -15,7 +15,7 @@ import rostra.agent.compose.admission
 import rostra.catalog.backup.schedule
 from rostra.agent import compose as builders
 from rostra.agent.admission.entry import enter
-from rostra.agent.admission.newcomer import LateAdmission
+from rostra.agent.admission.joining_node import LateAdmission
 from rostra.agent.compose.colocated import Colocated
 from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.compose.gossip import pool_configs

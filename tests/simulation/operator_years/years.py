@@ -645,7 +645,7 @@ class Years:
         return machine
 
     def _wait_until_admitted(self, *machines):
-        """The next command could revoke the invitation of a newcomer, or take the majority."""
+        """The next command could revoke the invitation of a joining node, or take the majority."""
         self._wait_until(
             RETURNS, lambda: next(filter(None, (not_back(each, self._leader) for each in machines)), "") if self._leader else "no leader"
         )

@@ -285,7 +285,7 @@ class Listed:
 
 @asynccontextmanager
 async def hub_on(world: World, hold_s: float = 60.0, population: int = 0) -> AsyncIterator[Hub]:
-    """One that follows the world's catalogs, and moves to newcomers at once."""
+    """One that follows the world's catalogs, and moves to joining nodes at once."""
     hub = Hub(Listed(world, population), IDENTITY, hold_s=hold_s, limits=HubLimits(rebalance_s=0.01), rng=random.Random(1))
     running = asyncio.create_task(hub.run())
     try:

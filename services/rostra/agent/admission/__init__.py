@@ -4,7 +4,7 @@
 ``one_directory`` lets the other processes of a data directory wait for these files
 ``repair``  checks the files at each later start, and replaces damaged ones
 ``keys``     writes and reads the keys and certificates of the node
-``newcomer`` asks the servers for admission
+``joining_node`` asks the servers for admission
 ``servers``  finds the admission ports of the hosts of ``-retry-join``
 ``exchange`` the messages of the admission port, and its client
 ``forwarded`` finds the forwarded addresses that reach an admission port, for the exported files

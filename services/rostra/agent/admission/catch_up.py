@@ -7,7 +7,7 @@ import logging
 from typing import Final
 
 from rostra.agent.admission.gossip_view import GossipView
-from rostra.agent.admission.newcomer import TRY_AGAIN_S
+from rostra.agent.admission.joining_node import TRY_AGAIN_S
 from rostra.agent.admission.reporter import Reporter
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.peer_check import check_peer

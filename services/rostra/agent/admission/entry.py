@@ -19,8 +19,8 @@ from msgspec.structs import replace
 
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import Admit, Answer
+from rostra.agent.admission.joining_node import AdmitFor, JoiningNode, any_server
 from rostra.agent.admission.keys import NodeKeys, new_authority
-from rostra.agent.admission.newcomer import AdmitFor, Newcomer, any_server
 from rostra.agent.admission.one_directory import has_catalogs_directory, only_writer, wait_for_files
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.repair import Repair, is_whole
@@ -160,12 +160,12 @@ async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, 
     """The secrets of the file may be out of date, so a cluster that answers comes first. Beside a server that does not know the
     file's CA, none begins. A server without ``-bootstrap-expect`` uses the file only after it has met one that waits for a bootstrap."""
     invite = file.invite(for_servers=True)
-    newcomer = Newcomer(settings, invite, environment)
+    joining_node = JoiningNode(settings, invite, environment)
     if not settings.server.voters_expected:
-        if answer := await newcomer.admitted_unless_new(_admission_request(settings, keys, invite)):
+        if answer := await joining_node.admitted_unless_new(_admission_request(settings, keys, invite)):
             _keep_admission(settings, keys, invite, answer)
             return
-    elif await newcomer.finds_cluster():
+    elif await joining_node.finds_cluster():
         await _join(settings, keys, invite, environment)
         return
     _begin_from_file(settings, keys, file, _first_secrets(file))
@@ -178,7 +178,7 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory,
     invite = read_invitation(settings.admission.invite) if file is None else file.invite(for_servers=True)
     async with open_log(invite.datacenter) as reader:
         first_secrets = None
-        if file is not None and (await reader.has_log() or not await Newcomer(settings, invite, environment).finds_cluster()):
+        if file is not None and (await reader.has_log() or not await JoiningNode(settings, invite, environment).finds_cluster()):
             first_secrets = _first_secrets(file)
         place = await reader.place_for(settings.identity.node_name, invite, first_secrets=first_secrets)
     if place.node_id:
@@ -221,7 +221,7 @@ async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None,
     if settings.admission.node_key:
         cluster_secrets, datacenter, backup = _secrets_to_begin_with(loaded)
         invite = Invite((), cluster_secrets.fingerprints[0], "", True, 0, datacenter, cluster_secrets.domain)
-        if answer := await Newcomer(settings, invite, environment).recognised(cluster_secrets.epoch):
+        if answer := await JoiningNode(settings, invite, environment).recognised(cluster_secrets.epoch):
             _keep_admission(settings, keys, invite, answer)
             return
         await _refuse_second_cluster(settings, environment)
@@ -296,7 +296,7 @@ def _address_line(settings: Settings) -> str:
 
 
 async def _join(settings: Settings, keys: NodeKeys, invite: Invite, environment: Environment) -> None:
-    answer = await Newcomer(settings, invite, environment).admitted(_admission_request(settings, keys, invite))
+    answer = await JoiningNode(settings, invite, environment).admitted(_admission_request(settings, keys, invite))
     _keep_admission(settings, keys, invite, answer)
 
 

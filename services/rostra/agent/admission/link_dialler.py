@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import AdmitLink, Answer, Request, ShowAuthority
+from rostra.agent.admission.joining_node import shown_authorities
 from rostra.agent.admission.link_session import INVALID_PEM, ProviderSession, ask_any, updated_by, valid_addresses
-from rostra.agent.admission.newcomer import shown_authorities
 from rostra.agent.tls.authority import fingerprint, make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.catalog.links.dialling import at_hosts

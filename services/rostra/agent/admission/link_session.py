@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from rostra.agent.admission import servers
 from rostra.agent.admission.environment import Environment
 from rostra.agent.admission.exchange import Answer, Renew
-from rostra.agent.admission.newcomer import shown_authorities
+from rostra.agent.admission.joining_node import shown_authorities
 from rostra.agent.admission.proof import signed
 from rostra.agent.tls.authority import public_part, read_public_key
 from rostra.agent.tls.channel import RenewableChannel

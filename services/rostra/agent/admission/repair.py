@@ -19,8 +19,8 @@ from cryptography import x509
 
 from rostra.agent.admission.environment import Environment
 from rostra.agent.admission.exchange import Answer, Renew, ShowAuthority
+from rostra.agent.admission.joining_node import TRY_AGAIN_S, shown_authorities
 from rostra.agent.admission.keys import LOOK_S, NodeKeys
-from rostra.agent.admission.newcomer import TRY_AGAIN_S, shown_authorities
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
 from rostra.agent.tls.authority import fingerprint, public_part

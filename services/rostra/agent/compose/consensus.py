@@ -87,7 +87,7 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
     if settings.is_joining_dev and {"gossip", "catalog"}.issubset(settings.roles.run):
         helpers.append(role.build_dev_merge(restart_to_join))
     if has_cluster_file:
-        from rostra.agent.admission.newcomer import LateAdmission
+        from rostra.agent.admission.joining_node import LateAdmission
 
         helpers.append(LateAdmission(settings, lambda: bool(role.consensus.core.cluster_id)))
     return role, helpers

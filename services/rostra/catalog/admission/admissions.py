@@ -329,7 +329,7 @@ class Admissions:
         raise PermissionDenied("the invitation is wrong or was revoked: the cluster does not know it")
 
     def _require_free(self, name: str, old: Token | None, terms: Invitation, host: str) -> None:
-        """A name in gossip proves nothing, and may be the newcomer's own. A node without ``serfHealth`` counts as alive, unless it is a
+        """A name in gossip proves nothing, and may be the joining node's own. A node without ``serfHealth`` counts as alive, unless it is a
         server that gossip does not list: a backup may be from the moment before the leader gave it that check."""
         store = self._store
         node, health = store.nodes.get(fold(name)), store.checks.get((fold(name), fold(SERF_HEALTH)))

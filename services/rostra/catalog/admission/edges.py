@@ -33,7 +33,7 @@ def check_terms(terms: Invitation) -> None:
 
 
 def require_kind(terms: Invitation, *, is_edge: bool) -> None:
-    """Raises ``PermissionDenied`` unless the invitation admits this kind of newcomer."""
+    """Raises ``PermissionDenied`` unless the invitation admits this kind of joining node."""
     if terms.link:
         raise PermissionDenied("this invitation is for a link, not a node: create another with rostra invite")
     if terms.for_edges and not is_edge:

@@ -157,7 +157,7 @@ class RollCall:
         return max(known.seen_ns, secrets.since_ns) + self._lifetime_ns
 
     async def _report_strangers(self, present: object) -> None:
-        """A newcomer gets as much time as a node that gossip misses."""
+        """A joining node gets as much time as a node that gossip misses."""
         members = self._members
         if present != self._listened:
             alive = [each for each in members.members.values() if each.status is MemberStatus.ALIVE]

@@ -4,7 +4,7 @@
 ``messages``        converts between their messages and domain types
 ``writes``          starts the writes that arrive on a stream
 ``write_barrier``   holds them until the permissions are up to date
-``newcomers``       the line in which new Watch streams wait for their Hello
+``pending_streams``       the line in which new Watch streams wait for their Hello
 ``watcher``         the state of one Watch stream
 ``watch_stream``    what one Watch stream sends, and in which order
 ``results``         the results of the writes on one stream

@@ -28,8 +28,8 @@ from rostra.catalog.streams.messages import (
     responses_for,
     topic_of,
 )
-from rostra.catalog.streams.newcomers import Newcomers
 from rostra.catalog.streams.older_watchers import OlderWatchers
+from rostra.catalog.streams.pending_streams import PendingStreams
 from rostra.catalog.streams.questions import Questions
 from rostra.catalog.streams.reports import Reports
 from rostra.catalog.streams.results import StreamResults
@@ -99,7 +99,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self.reports = Reports()
         self.has_waiting = asyncio.Event()
         """Set while ``tell_waiting`` may have something to do."""
-        self.newcomers = Newcomers()
+        self.pending_streams = PendingStreams()
 
     @property
     def watch_count(self) -> int:
@@ -172,7 +172,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     yield answer
             return
         if opening.may_wait:
-            await self.newcomers.enter()
+            await self.pending_streams.enter()
         if refusal := self._access.refusal:
             if opening.hello.access:  # an older watcher would take the Hello for a welcome
                 yield catalog_stream_pb2.WatchResponse(hello=self._hello())

@@ -1,4 +1,4 @@
-"""What servers, newcomers and backups share about admission (docs/design/admission.md)."""
+"""What servers, joining nodes and backups share about admission (docs/design/admission.md)."""
 
 from __future__ import annotations
 

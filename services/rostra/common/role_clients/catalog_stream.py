@@ -102,7 +102,7 @@ class CatalogStreamClient:
     def watch(self, place: Place | None = None, *, receipts: bool = False, may_wait: bool = False) -> WatchStream:
         """A Watch stream. Use it as an async context manager. ``place``: the last one of earlier streams, for the server to compare.
         ``receipts``: the caller sends a ``Receipt`` for each part that asks for one. ``may_wait``: the server may put it into its line
-        of newcomers."""
+        of joining nodes."""
         watch_id = secrets.randbits(63) | 1
         opening = catalog_stream_pb2.WatchRequest(
             hello=self._hello, watch_id=watch_id, batches=True, prompt_barriers=True, receipts=receipts, may_wait=may_wait

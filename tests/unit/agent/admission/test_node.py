@@ -15,8 +15,8 @@ from rostra.agent.admission import renewal, reporter
 from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.exchange import Admit, Renew, ask
 from rostra.agent.admission.gossip_view import GossipView
+from rostra.agent.admission.joining_node import LateAdmission
 from rostra.agent.admission.keys import with_new_authority
-from rostra.agent.admission.newcomer import LateAdmission
 from rostra.agent.admission.proof import signed
 from rostra.agent.tls import material
 from rostra.agent.tls.authority import make_key, public_part

@@ -172,7 +172,7 @@ async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record
 
 
 @pytest.mark.ci
-async def test_a_newcomer_stores_the_admission_ports(site):
+async def test_a_joining_node_stores_the_admission_ports(site):
     assert (await site.client("web")).keys.directory.read_credentials().issuers == (f"127.0.0.1:{site.port}",)
 
 

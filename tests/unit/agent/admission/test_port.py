@@ -16,8 +16,8 @@ from rostra.agent.admission.auto_encrypt import AutoEncrypt
 from rostra.agent.admission.entry import enter
 from rostra.agent.admission.exchange import MAX_LINE_BYTES, Admit, ShowAuthority
 from rostra.agent.admission.gossip_view import GossipView
+from rostra.agent.admission.joining_node import JoiningNode
 from rostra.agent.admission.keys import new_authority
-from rostra.agent.admission.newcomer import Newcomer
 from rostra.agent.tls.authority import fingerprint, make_certificate
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.material import utc_now
@@ -51,7 +51,7 @@ async def test_the_secret_goes_only_to_a_server_of_the_authority(server: Server,
     server.pose_with(make_certificate(issuer, "server", utc_now(), 1, [name]))
     invite = Invite((server.address,), fingerprint(server.authority.certificate), "secret", False, 1, "dc1", "consul.")
     with pytest.raises(RostraError, match="its certificate is refused"):
-        await Newcomer(server.settings, invite).admitted(Admit("secret", 1, "n", "key", "token"))
+        await JoiningNode(server.settings, invite).admitted(Admit("secret", 1, "n", "key", "token"))
     assert server.requests == [ShowAuthority()]
 
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import MAX_REFERRED, Answer, ShowAuthority, checked
-from rostra.agent.admission.newcomer import Newcomer, any_server
+from rostra.agent.admission.joining_node import JoiningNode, any_server
 from rostra.agent.admission.servers import NoAnswer, first_answer
 from rostra.agent.tls.authority import make_key
 from rostra.common.admission.invitation import read_invitation
@@ -71,5 +71,5 @@ async def test_a_process_of_a_split_server_is_recognised_behind_a_referral_and_s
     (key := tmp_path / "key").write_bytes(make_key())
     flags = (f"-node-key-file={key}", "-roles=consensus", "-gossip=127.0.0.1:1")
     node = await referred_node(site).start(await site.invitation(for_servers=True), *flags)
-    assert await Newcomer(node.settings, FILE.invite(for_servers=True), node.environment).recognised(0)
+    assert await JoiningNode(node.settings, FILE.invite(for_servers=True), node.environment).recognised(0)
     assert not await any_server(node.settings, node.environment)

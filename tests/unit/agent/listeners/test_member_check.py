@@ -234,15 +234,15 @@ async def test_only_members_keep_a_connection_of_a_former_authority(port: Port) 
 
 @pytest.mark.ci
 async def test_a_catalog_that_may_lag_has_the_caller_try_again(port: Port) -> None:
-    member, newcomer = certificate(NEW, CLIENT, "a"), certificate(NEW, CLIENT, "b")
+    member, joining_node = certificate(NEW, CLIENT, "a"), certificate(NEW, CLIENT, "b")
     await port.admit("a", member)
     port.world.consensus.lead(0)
     await port.world.until(lambda: not port.world.role.leadership.current.is_leader)
     assert await refusal(await port.connect(member)) is None
-    channel = await port.connect(newcomer)
+    channel = await port.connect(joining_node)
     assert isinstance(await refusal(channel), NoLeader)
     port.world.consensus.lead(2, here=True)
-    await port.admit("b", newcomer)
+    await port.admit("b", joining_node)
     assert await refusal(channel) is None
 
 

@@ -35,7 +35,7 @@ def test_later_steps_do_not_wait_for_it_until_its_record_changes(patience, repor
     assert skips(patience, 64, WEB, epoch=5, reported=reported) == []
 
 
-def test_each_step_and_each_newcomer_has_its_own_time(patience):
+def test_each_step_and_each_joining_node_has_its_own_time(patience):
     assert skips(patience, 59, WEB, epoch=3) == skips(patience, 100, WEB, epoch=3) == []
     assert skips(patience, 121, WEB, Follower("new"), epoch=3) == ["web"]
 

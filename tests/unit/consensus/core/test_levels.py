@@ -202,11 +202,11 @@ def test_raising_the_level_waits_for_a_change_under_way_and_for_office() -> None
     cluster = Cluster(3, NEW)
     leader = cluster.elect("n1")
     cluster.deliver()
-    newcomer = Member(leader.id._replace(node_id="n4", store_id="s4"), Suffrage.LEARNER)
-    leader.core.change_membership(ChangeAction.ADD_LEARNER, newcomer, cluster.now)
+    joining_node = Member(leader.id._replace(node_id="n4", store_id="s4"), Suffrage.LEARNER)
+    leader.core.change_membership(ChangeAction.ADD_LEARNER, joining_node, cluster.now)
     with pytest.raises(Unsupported, match="server n4 does not answer"):
         leader.core.require_level(2, cluster.now)
-    leader.core.step(AppendResponse(CLUSTER, newcomer.id, leader.id, leader.core.term, 0, True, 0, command_level=2), cluster.now)
+    leader.core.step(AppendResponse(CLUSTER, joining_node.id, leader.id, leader.core.term, 0, True, 0, command_level=2), cluster.now)
     with pytest.raises(NotReady, match="not committed yet"):
         leader.core.require_level(2, cluster.now)
     with pytest.raises(NotLeader):

@@ -187,13 +187,13 @@ async def test_a_lost_snapshot_is_named_and_the_next_one_takes_its_place(caplog:
         await propose_all(server, 100)
         await until(lambda: server.state.newest)
         cluster.store.txn(transaction((), [delete(KEYS.snapshot)]))
-        newcomer = cluster.start("b")
+        joining_node = cluster.start("b")
         await asyncio.sleep(1)
-        assert not newcomer.state.is_current
+        assert not joining_node.state.is_current
         assert "the snapshot of what is before is missing" in str([getattr(each, "reason", "") for each in caplog.records])
         await propose_all(server, 100)
         await cluster.settled()
-        assert newcomer.machine.applied == server.machine.applied
+        assert joining_node.machine.applied == server.machine.applied
 
 
 @in_virtual_time
@@ -211,7 +211,7 @@ async def test_small_changes_do_not_rewrite_a_large_snapshot() -> None:
 
 @pytest.mark.ci
 @in_virtual_time
-async def test_a_newcomer_never_takes_half_a_snapshot_for_the_whole(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_joining_node_never_takes_half_a_snapshot_for_the_whole(monkeypatch: pytest.MonkeyPatch) -> None:
     """Two newer snapshots appear while it reads, and the parts of the first one are deleted."""
     monkeypatch.setattr(snapshots, "PART_BYTES", 100)
     async with Cluster(snapshot_threshold=1 << 30) as cluster:
@@ -268,9 +268,9 @@ async def test_without_space_for_a_snapshot_what_the_last_one_covers_is_deleted(
             await server.consensus.state_machines.save_snapshot(server.state.log.last_index, _nothing())
         assert min(cluster.batches()) == covered
         cluster.store.full = False
-        newcomer = cluster.start("b")
+        joining_node = cluster.start("b")
         await cluster.settled()
-        assert newcomer.machine.applied == server.machine.applied
+        assert joining_node.machine.applied == server.machine.applied
 
 
 async def _nothing() -> Any:
@@ -576,9 +576,9 @@ async def test_indexes_go_on_where_another_log_ended() -> None:
         assert outcome.index > 1000
         await cluster.settled()
         assert server.machine.applied == [(outcome.index, "x")]
-        newcomer = cluster.start("b")
+        joining_node = cluster.start("b")
         await cluster.settled()
-        assert newcomer.machine.applied == server.machine.applied
+        assert joining_node.machine.applied == server.machine.applied
 
 
 @in_virtual_time

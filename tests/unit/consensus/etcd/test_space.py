@@ -43,9 +43,9 @@ async def with_entries(cluster: Cluster) -> OneServer:
 
 
 async def assert_a_new_server_gets_everything(cluster: Cluster) -> None:
-    newcomer = cluster.start("b")
+    joining_node = cluster.start("b")
     await cluster.settled()
-    assert newcomer.machine.applied == cluster.servers["a"].machine.applied
+    assert joining_node.machine.applied == cluster.servers["a"].machine.applied
 
 
 @in_virtual_time

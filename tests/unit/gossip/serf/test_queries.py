@@ -330,15 +330,15 @@ class TestUserEvents:
         assert not events.receive(self.event(9))
         assert events.receive(self.event(10))
 
-    def test_a_newcomer_is_told_the_ring(self) -> None:
-        events, newcomer = UserEvents(), UserEvents()
+    def test_a_joining_node_is_told_the_ring(self) -> None:
+        events, joining_node = UserEvents(), UserEvents()
         for ltime in (1, 1, 2, 400):
             events.receive(self.event(ltime))
         events.receive(self.event(2, "other"))
         refused: Counter[Reason] = Counter()
 
         def tell() -> list[UserEvent]:
-            return [event for past in events.past() for event in newcomer.receive_past(past, refused)]
+            return [event for past in events.past() for event in joining_node.receive_past(past, refused)]
 
         told = tell()
         assert [(event.ltime, event.name) for event in told] == [(1, "deploy"), (2, "deploy"), (2, "other"), (400, "deploy")]
@@ -347,11 +347,11 @@ class TestUserEvents:
 
     def test_any_number_of_events_may_have_one_time(self) -> None:
         """Members that fire in the same moment use the same time: none has heard of the others' events yet."""
-        events, newcomer, refused = UserEvents(), UserEvents(), Counter[Reason]()
+        events, joining_node, refused = UserEvents(), UserEvents(), Counter[Reason]()
         sent = [UserEvent(ltime=7, name="deploy", payload=str(number).encode()) for number in range(3000)]
         assert all(events.receive(event) for event in sent)
         assert not any(events.receive(event) for event in sent)
-        told = [event for past in events.past() for event in newcomer.receive_past(past, refused)]
+        told = [event for past in events.past() for event in joining_node.receive_past(past, refused)]
         assert told == sent
         assert not refused
 

@@ -64,7 +64,7 @@ def test_a_failed_member_is_waited_for_as_long_as_it_asked(bench: Bench, asked: 
     assert bench.reap(100.1 + kept_s) == ["peer"]
 
 
-def test_a_newcomer_is_alive_with_its_tags(bench: Bench) -> None:
+def test_a_joining_node_is_alive_with_its_tags(bench: Bench) -> None:
     bench.on_joined(NODE, 0.0)
     assert bench.kinds() == [MemberChangeKind.JOINED]
     member = bench.member("peer")

@@ -24,14 +24,14 @@ def node(name, number, incarnation=1, **tags):
 
 
 class Client:
-    """Its cluster has three servers. ``newcomer`` is a server of another one, at another address."""
+    """Its cluster has three servers. ``joining_node`` is a server of another one, at another address."""
 
-    def __init__(self, newcomer, restored="lost"):
+    def __init__(self, joining_node, restored="lost"):
         awareness, queue = Awareness(LAN.awareness_max_multiplier), BroadcastQueue(LAN.retransmit_mult)
         self.membership = Membership(node("me", 9), timing=LAN, awareness=awareness, broadcasts=queue, rng=random.Random(1))
         self._restored = RestoredCluster(self.membership)
-        self._others = {newcomer} - set(OWN)
-        for each in (node("s1", 1), node("s2", 2), node("s3", 4), node(newcomer, 3, was=restored)):
+        self._others = {joining_node} - set(OWN)
+        for each in (node("s1", 1), node("s2", 2), node("s3", 4), node(joining_node, 3, was=restored)):
             self.membership.on_alive(alive_message(each), 0.0)
 
     def switches(self, now, *suspected):
@@ -44,9 +44,9 @@ class Client:
         return {each.address.host for each in self.membership.nodes.values() if not each.state.is_gone} - {"10.0.0.9"}
 
 
-@pytest.mark.parametrize("newcomer", ["s1", "new"])
-def test_it_switches_only_when_most_of_its_servers_are_suspected(newcomer):
-    client = Client(newcomer)
+@pytest.mark.parametrize("joining_node", ["s1", "new"])
+def test_it_switches_only_when_most_of_its_servers_are_suspected(joining_node):
+    client = Client(joining_node)
     assert not client.switches(1.0, "s1")
     client.membership.on_alive(alive_message(node("s1", 1, incarnation=2)), 2.0)
     assert not client.switches(3.0, "s2")
@@ -55,9 +55,9 @@ def test_it_switches_only_when_most_of_its_servers_are_suspected(newcomer):
     assert client.living == {"10.0.0.3"}
 
 
-@pytest.mark.parametrize("newcomer", ["s1", "new"])
-def test_a_copy_that_has_run_beside_its_servers_gets_no_shortcut(newcomer):
-    client = Client(newcomer)
+@pytest.mark.parametrize("joining_node", ["s1", "new"])
+def test_a_copy_that_has_run_beside_its_servers_gets_no_shortcut(joining_node):
+    client = Client(joining_node)
     assert not client.switches(0.0)
     assert not client.switches(TAKE_OVER_S + 1, *OWN)
     assert client.living >= OWN_HOSTS

@@ -41,7 +41,7 @@ class OtherAuthority(Unavailable):
     """The server does not have the authority of the invitation."""
 
 
-class Newcomer:
+class JoiningNode:
     """Asks at the addresses of the invitation, and at the hosts of ``-retry-join``. Only a server that proves the authority of the
     invitation gets its secret."""
 
@@ -199,7 +199,7 @@ class LateAdmission(Part):
         assert credentials is not None, "the roles start after the admission"
         secret = credentials.first_tokens.server_invitation
         invite = Invite((), credentials.fingerprint, secret, True, 0, credentials.datacenter, credentials.domain)
-        self._newcomer = Newcomer(settings, invite, environment)
+        self._joining_node = JoiningNode(settings, invite, environment)
         request = Admit(secret, 0, credentials.node, keys.public_key().decode(), credentials.token)
         self._request = partial(signed, request, keys.directory.key.read_bytes())
         self._has_log = has_log
@@ -209,7 +209,7 @@ class LateAdmission(Part):
         has_warned = False
         while not self._has_log():
             try:
-                if await self._newcomer.finds_cluster() and not self._has_log() and await self._newcomer.ask_once(self._request):
+                if await self._joining_node.finds_cluster() and not self._has_log() and await self._joining_node.ask_once(self._request):
                     log.info("admitted to the cluster", extra={"as": "server"})
                     break
             except OtherAuthority as error:

@@ -16,7 +16,7 @@ from rostra.errors import Busy
 MAX_WAITING: Final = 8192
 """Each takes about 100 KB. A further one is refused, and tries another server."""
 STEP_S: Final = 0.002
-"""The pause after each newcomer. The loop has time if it ends such a pause less than ``STEP_S`` late."""
+"""The pause after each pending stream. The loop has time if it ends such a pause less than ``STEP_S`` late."""
 LONGEST_GAP_S: Final = 0.05
 """After this time the next one enters even if the loop has no time."""
 
@@ -28,7 +28,7 @@ async def _lateness(seconds: float) -> float:
     return clock() - due
 
 
-class Newcomers:
+class PendingStreams:
     """``pause`` waits for some seconds, and returns by how many it was late."""
 
     def __init__(self, pause: Callable[[float], Awaitable[float]] = _lateness) -> None:

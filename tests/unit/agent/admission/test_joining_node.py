@@ -1,4 +1,4 @@
-"""Which server a newcomer asks, and when it gives up."""
+"""Which server a joining node asks, and when it gives up."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.exchange import Admit, Answer, Request, ShowAuthority
+from rostra.agent.admission.joining_node import JoiningNode
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
-from rostra.agent.admission.newcomer import Newcomer
 from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
@@ -51,10 +51,10 @@ class Server:
         self.admits.append(request)
         return self.decision
 
-    def newcomer(self, *flags: str, **fields: Any) -> Newcomer:
+    def joining_node(self, *flags: str, **fields: Any) -> JoiningNode:
         invite = Invite((f"127.0.0.1:{self.number}",), fingerprint_of(FIRST.authority), "secret", False, 0, "dc1", "consul.")
         settings = load(["-bind=127.0.0.1", f"-data-dir={self.directory}", f"-admission-port={self.number}", *flags], {}).settings
-        return Newcomer(settings, replace(invite, **fields))
+        return JoiningNode(settings, replace(invite, **fields))
 
 
 @pytest.fixture
@@ -71,35 +71,37 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
 @pytest.mark.parametrize("authority", [PRESENT.authority, *PRESENT.former_authorities], ids=["present", "former", "first"])
 async def test_an_invitation_outlives_its_authority_and_its_addresses(server: Server, authority: str) -> None:
     dead = (f"127.0.0.2:{server.number}",)
-    newcomer = server.newcomer("-retry-join=127.0.0.1", addresses=dead, fingerprint=fingerprint_of(authority))
-    assert await newcomer.finds_cluster()
-    assert await newcomer.ask_once(REQUEST) == ADMITTED
+    joining_node = server.joining_node("-retry-join=127.0.0.1", addresses=dead, fingerprint=fingerprint_of(authority))
+    assert await joining_node.finds_cluster()
+    assert await joining_node.ask_once(REQUEST) == ADMITTED
 
 
 async def test_a_server_that_awaits_its_first_tokens_is_no_cluster_and_is_not_asked(server: Server) -> None:
     server.shown = replace(server.shown, is_new=True)
-    assert not await server.newcomer().finds_cluster()
-    assert (await server.newcomer().ask_once(REQUEST), server.admits) == (None, [])
+    assert not await server.joining_node().finds_cluster()
+    assert (await server.joining_node().ask_once(REQUEST), server.admits) == (None, [])
 
 
 @pytest.mark.ci
 async def test_it_waits_unless_the_refusal_is_final(server: Server) -> None:
     server.decision = Answer(error="a living node has the name")
-    assert await server.newcomer().ask_once(REQUEST) is None
+    assert await server.joining_node().ask_once(REQUEST) is None
     with pytest.raises(RostraError, match="the invitation expired on 1970"):
-        await server.newcomer(expires_s=1).ask_once(REQUEST)
+        await server.joining_node(expires_s=1).ask_once(REQUEST)
     server.decision = Answer(error="revoked", is_final=True)
     with pytest.raises(RostraError, match="revoked"):
-        await server.newcomer().ask_once(REQUEST)
+        await server.joining_node().ask_once(REQUEST)
 
 
 @pytest.mark.ci
 async def test_another_cluster_ends_the_search_only_if_nothing_else_is_left(server: Server) -> None:
     other = {"fingerprint": bytes(32)}
     with pytest.raises(RostraError, match="a server of another cluster"):
-        await server.newcomer(**other).finds_cluster()
-    assert await server.newcomer("-retry-join=127.0.0.1", **other).ask_once(REQUEST) is None
-    assert await server.newcomer(addresses=(f"127.0.0.1:{server.number}", f"127.0.0.2:{server.number}"), **other).ask_once(REQUEST) is None
+        await server.joining_node(**other).finds_cluster()
+    assert await server.joining_node("-retry-join=127.0.0.1", **other).ask_once(REQUEST) is None
+    assert (
+        await server.joining_node(addresses=(f"127.0.0.1:{server.number}", f"127.0.0.2:{server.number}"), **other).ask_once(REQUEST) is None
+    )
     with pytest.raises(RostraError, match="a server of another cluster"):
-        await server.newcomer(**other).ask_once(REQUEST)
+        await server.joining_node(**other).ask_once(REQUEST)
     assert server.admits == []

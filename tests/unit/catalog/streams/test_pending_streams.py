@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
-from rostra.catalog.streams import newcomers
-from rostra.catalog.streams.newcomers import LONGEST_GAP_S, STEP_S, Newcomers
+from rostra.catalog.streams import pending_streams
+from rostra.catalog.streams.pending_streams import LONGEST_GAP_S, STEP_S, PendingStreams
 from rostra.errors import Busy
 from tests.support.virtual_time import in_virtual_time, slow_turns
 
 
-async def entered_after_s(line: Newcomers) -> float:
+async def entered_after_s(line: PendingStreams) -> float:
     clock = asyncio.get_running_loop().time
     began = clock()
     await line.enter()
@@ -20,8 +20,8 @@ async def entered_after_s(line: Newcomers) -> float:
 
 
 @in_virtual_time
-async def test_a_lone_newcomer_does_not_wait_and_others_enter_in_their_order() -> None:
-    line = Newcomers()
+async def test_a_lone_pending_stream_does_not_wait_and_others_enter_in_their_order() -> None:
+    line = PendingStreams()
     for _ in range(2):
         waited_s = await asyncio.gather(*(entered_after_s(line) for _ in range(5)))
         assert waited_s == pytest.approx([STEP_S * place for place in range(5)])
@@ -30,7 +30,7 @@ async def test_a_lone_newcomer_does_not_wait_and_others_enter_in_their_order() -
 
 @in_virtual_time
 async def test_a_busy_server_lets_few_in_but_not_none() -> None:
-    line = Newcomers()
+    line = PendingStreams()
     with slow_turns(2 * STEP_S):
         waited_s = await asyncio.gather(*(entered_after_s(line) for _ in range(11)))
     assert 10 * LONGEST_GAP_S <= waited_s[-1] <= 15 * LONGEST_GAP_S
@@ -38,8 +38,8 @@ async def test_a_busy_server_lets_few_in_but_not_none() -> None:
 
 @in_virtual_time
 async def test_a_full_line_refuses_and_those_who_give_up_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(newcomers, "MAX_WAITING", 3)
-    line = Newcomers()
+    monkeypatch.setattr(pending_streams, "MAX_WAITING", 3)
+    line = PendingStreams()
     _, *waiting = (asyncio.create_task(entered_after_s(line)) for _ in range(4))
     await asyncio.sleep(0)
     with pytest.raises(Busy, match="3 agents are waiting"):

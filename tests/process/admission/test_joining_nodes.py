@@ -106,14 +106,14 @@ def test_each_bad_invitation_gets_its_own_message(site: Site, first: Machine) ->
     assert "no invitation has this ID" in first.run("invite", "revoke", revoked.stderr.split()[1]).stderr
     secret = {"X-Consul-Token": read_invitation(short).secret}
     eventually(lambda: first.api.get("/v1/acl/token/self", headers=secret).status_code == 403, SOON_S)
-    newcomer = site.machine("newcomer")
+    joining_node = site.machine("newcomer")
     for invitation, message in (
         (short, "the invitation expired on"),
         (revoked.stdout, "wrong or was revoked"),
         (changed(good, secret=site.token), "wrong or was revoked"),
         (changed(good, fingerprint=bytes(32)), "a server of another cluster"),
     ):
-        assert message in newcomer.start(f"-invite={invitation}").refusal()
+        assert message in joining_node.start(f"-invite={invitation}").refusal()
     # The server with the wrong fingerprint has never got the secret.
     assert eventually(lambda: len(lines := audited(site, "newcomer")) >= 3 and [each[1] for each in lines], SOON_S) == ["refused"] * 3
 
