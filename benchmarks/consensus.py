@@ -3,7 +3,7 @@
 
 Servers run as processes of their own on 127.0.0.1 and keep their logs below a temporary directory; proposals of 256 bytes come from another
 process over gRPC to the leader. Samples of them alternate. Where the machine is busy with other things, the figure to look at is the
-processor time that the servers spend on one proposal: it hardly depends on who else is there.
+CPU time that the servers spend on one proposal: it hardly depends on who else is there.
 """
 
 from __future__ import annotations
@@ -240,7 +240,7 @@ def clusters(kinds: Sequence[Kind], count: int) -> Iterator[list[Servers]]:
 
 
 def sample(cluster: Servers, work: Callable[..., Coroutine[Any, Any, Any]], *arguments: Any) -> tuple[Measured, float]:
-    """A measurement at the leader, and the servers' processor time in microseconds for each proposal or read."""
+    """A measurement at the leader, and the servers' CPU time in microseconds for each proposal or read."""
     address = cluster.addresses[cluster.leader()]
     before = processor_s(cluster)
     measured: Measured = apart(work, address, *arguments)

@@ -2,7 +2,7 @@
 
 A server gets the catalog as a backup file. The browser has a latency of 60 ms and 10 Mbit/s (Chromium's own emulation) and an empty cache
 for each first page. "Sent" is everything that it receives: files, headers and answers. "Readable" is when the first rows are on the screen,
-by the clock on the wall, so it needs a machine without other work. Tasks of the browser and turns of the server's loop are in processor
+by the clock on the wall, so it needs a machine without other work. Tasks of the browser and turns of the server's loop are in CPU
 time. "All pages" are those of the menu, a service, an instance and a node, opened one after the other by their links.
 """
 
@@ -153,7 +153,7 @@ class Tab:
 
 
 def longest_task_ms(trace: bytes, url: str) -> float:
-    """The processor time of the longest task of the main thread that shows the console. Chromium's own menus are pages too."""
+    """The CPU time of the longest task of the main thread that shows the console. Chromium's own menus are pages too."""
     events: Sequence[dict[str, Any]] = json.loads(trace)["traceEvents"]
     pages = {event["pid"] for event in events if event["name"] == "ParseHTML" and event["args"]["beginData"]["url"].startswith(url)}
     named = [event for event in events if event["name"] == "thread_name" and event["args"]["name"] == "CrRendererMain"]

@@ -103,7 +103,7 @@ async def keep_at_leader(side: Side, settings: Mapping[str, object] | None = Non
 
 
 async def _uses_leader(side: Side) -> bool:
-    """The server that the client uses answers stale reads itself, so it takes the most processor time for them."""
+    """The server that the client uses answers stale reads itself, so it takes the most CPU time for them."""
     fleet = side.fleet
     read = data.http("GET", f"/v1/kv/{data.key(0)}?stale", token=fleet.agents[0].token)
     before = {agent.host: processor_s(agent) for agent in fleet.agents[:SERVERS]}
@@ -160,7 +160,7 @@ async def _keep_changing(listener: Listener, traffic: Traffic) -> None:
 
 @dataclass(frozen=True)
 class Case:
-    """A row. The figure is processor time, or with ``rate`` requests a second. A rate asks the leader, and all else by default the
+    """A row. The figure is CPU time, or with ``rate`` requests a second. A rate asks the leader, and all else by default the
     client agent."""
 
     name: str
@@ -205,7 +205,7 @@ class Case:
 
 @dataclass(frozen=True)
 class Paused(Case):
-    """A pause follows each request, and belongs to its processor time."""
+    """A pause follows each request, and belongs to its CPU time."""
 
     async def _send(self, sender: Sender, requests: Iterator[Request]) -> int:
         count = 0

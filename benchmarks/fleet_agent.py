@@ -1,4 +1,4 @@
-"""A client agent that has just joined each fleet: its start, its memory, its processor time at rest, and commands that ask it."""
+"""A client agent that has just joined each fleet: its start, its memory, its CPU time at rest, and commands that ask it."""
 
 from __future__ import annotations
 

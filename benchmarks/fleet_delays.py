@@ -118,7 +118,7 @@ async def _until_dns(asker: Sender, service: str, *, is_listed: bool) -> None:
 
 
 async def one_change(sides: Sequence[Side], query: str) -> list[Samples]:
-    """Blocking queries of one service at the client agent. Returns the processor time of a change, and the time until the last answer."""
+    """Blocking queries of one service at the client agent. Returns the CPU time of a change, and the time until the last answer."""
     costs: Samples = [[] for _ in sides]
     waits: Samples = [[] for _ in sides]
     async with AsyncExitStack() as stack:

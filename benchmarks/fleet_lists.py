@@ -1,4 +1,4 @@
-"""The processor time of the first read of a large list, at a server and through a client.
+"""The CPU time of the first read of a large list, at a server and through a client.
 
 rostra remembers which lists a process was asked for, and answers later reads from a view. So each of its samples asks another process:
 each of the three servers, or each of three new clients. Consul makes every answer anew, and is asked where that costs it least: at the

@@ -7,8 +7,8 @@ the cost of one agent at rest has something subtracted. Each step has a time lim
 
 The last line is the verdict. PASSED (exit code 0): after the kill, all agents had a server within 30 s, there was no election, and at most
 1 % of the reads failed; after the stall, all heard of a leader within 30 s; no watch missed a change. FAILED (1): one of these did not
-hold. STARVED (2): the same, but the simulator lacked processor time, so the run says nothing about the product.
-The limits of processor time and memory depend on the machine: a row says MISSED, and the verdict stays.
+hold. STARVED (2): the same, but the simulator lacked CPU time, so the run says nothing about the product.
+The limits of CPU time and memory depend on the machine: a row says MISSED, and the verdict stays.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ class Simulation:
         print(f"{row.name:75} {row.value:7.2f} {row.unit}{beside}{'  MISSED' if row.is_reached is False else ''}", flush=True)
 
     def grow(self, count: int) -> float:
-        """Starts agents until there are ``count``. Returns the servers' processor time for each, with its registration."""
+        """Starts agents until there are ``count``. Returns the servers' CPU time for each, with its registration."""
         before, new = sum(self._processor_s()), count - self._count
         for number, pipe in enumerate(self._pipes):
             pipe.send(("start", (range(self._count + number, count, len(self._pipes)), count)))
@@ -122,7 +122,7 @@ class Simulation:
         return used_s / max(1, new)
 
     def new_instance_ms(self) -> list[float]:
-        """The processor time of all servers for a new instance of a service that nobody watches."""
+        """The CPU time of all servers for a new instance of a service that nobody watches."""
         listener, samples = self._fleet.listener(of_leader=True), []
         for _ in range(ROUNDS):
             before = sum(self._processor_s())

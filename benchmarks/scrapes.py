@@ -71,7 +71,7 @@ def get(connection: HTTPConnection, target: str) -> bytes:
 
 
 def processor_ms(agent: Agent) -> float:
-    """The processor time of all threads so far."""
+    """The CPU time of all threads so far."""
     return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{agent.process.pid}/task").glob("*/schedstat")) / 1e6
 
 

@@ -72,7 +72,7 @@ def address():
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One run of pytest: seconds by the clock and of the processors, and the median time until a test has its agent."""
+    """One run of pytest: seconds by the clock and of the CPUs, and the median time until a test has its agent."""
 
     wall_s: float
     processor_s: float

@@ -31,7 +31,7 @@ FULL: Final = 2
 
 
 class Longest(NamedTuple):
-    """In milliseconds of processor time. A full collection of garbage does not count for the turn in which it happens to run."""
+    """In milliseconds of CPU time. A full collection of garbage does not count for the turn in which it happens to run."""
 
     turn_ms: float
     collection_ms: float
@@ -67,7 +67,7 @@ class Clock:
 
 
 class _TurnTimer:
-    """Measures the thread's processor time between the ticks of a timer. Unlike the time of the wall, it has nothing of other programs.
+    """Measures the thread's CPU time between the ticks of a timer. Unlike the time of the wall, it has nothing of other programs.
 
     The timer fires after each long turn. So a figure is too high by at most one tick.
     """

@@ -1,5 +1,5 @@
 """How soon a gRPC program that dials ``xds:///web`` calls another instance after a change in the catalog; and 1,000 of them on one agent:
-until the last has a change, and the agent's memory and processor time for each.
+until the last has a change, and the agent's memory and CPU time for each.
 
 The first part is a real client with gRPC's own resolver. In the second, each client is a stream on a connection of its own, as gRPC would
 open it. All are in this process, whose part in the time cannot be told from the agent's. Consul has no such service without a mesh.
@@ -116,7 +116,7 @@ class Crowd:
 
 
 async def crowd_of(agent: Agent, count: int, changes: int) -> tuple[Sequence[float], Sequence[float], float]:
-    """Milliseconds until the last client has each change; and for each client, the agent's processor time for a change in milliseconds, and
+    """Milliseconds until the last client has each change; and for each client, the agent's CPU time for a change in milliseconds, and
     its memory in KiB."""
     crowd = Crowd()
     process = psutil.Process(agent.process.pid)

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from playwright.sync_api import Browser, sync_playwright
 
 NAMES = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
-"""The first is the same engine without windows and menus, and needs half the processor time."""
+"""The first is the same engine without windows and menus, and needs half the CPU time."""
 FLAGS = (
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic", "--no-first-run",
     "--no-proxy-server", "--process-per-site", "--renderer-process-limit=1", "--disable-site-isolation-trials",

@@ -246,7 +246,7 @@ def test_every_command_line_is_one_that_rostra_takes(name: str, line: list[str],
 
 
 def test_every_image_is_of_this_version() -> None:
-    """A tag that is not ``latest`` also lets Kubernetes use an image that was loaded by hand."""
+    """A tag that is not ``latest`` also lets Kubernetes use an image that was loaded manually."""
     texts = [file.read_text() for file in (*COMPOSE, DEPLOY / "README.md", DEPLOY / "docker" / "Dockerfile", *EXAMPLE.iterdir())]
     assert {tag for text in texts for tag in re.findall(r"\brostra:(\d+\.[\w.]*\w)", text)} == {VERSION}
     dockerfile = (DEPLOY / "docker" / "Dockerfile").read_text()

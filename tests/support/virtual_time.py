@@ -2,7 +2,7 @@
 
 ``run`` and ``in_virtual_time`` use a loop whose clock jumps to the next timer when there is nothing else to do. So a test of hours takes
 milliseconds, and always runs the same way. It must not wait for sockets or threads. A test that has those moves the clock of its ordinary
-loop by hand, with ``skip``, ``pending_for`` and ``stopped_clock``.
+loop manually, with ``skip``, ``pending_for`` and ``stopped_clock``.
 
 These clocks govern time slices too: a slice ends only if the test's time passes, however busy the machine is.
 """

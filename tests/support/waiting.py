@@ -23,7 +23,7 @@ Result = TypeVar("Result")
 PAUSE_S = 0.02
 PAUSE_MAX_S = 0.25
 PAUSE_SHARE = 0.05
-"""Of the time waited so far. A long wait looks less often, and so leaves the processor to the awaited work."""
+"""Of the time waited so far. A long wait looks less often, and so leaves the CPU to the awaited work."""
 QUICK_LOOKS = 100
 """``until`` first looks in each turn of the loop: most conditions need no timer."""
 LOOP_PAUSE_S = 0.002

@@ -1,7 +1,7 @@
 """The endpoints of each name in use. Clients that ask for the same name from the same zone with the same token share them.
 
 Each assignment has a task, which waits for the view of its service. A change is sent at once, and the next one only after a time that grows
-with the number of clients: a service that flaps must not use up the processor. What is sent is always the newest state.
+with the number of clients: a service that flaps must not use up the CPU. What is sent is always the newest state.
 
 Clients keep what they have while they hear nothing, and take an empty list for the truth. So nothing is sent before the catalog has been as
 fresh as the leader once since the start, nor while no server answers. A token that may not read a service gets an error
@@ -36,7 +36,7 @@ MAX_ASSIGNMENTS: Final = 2048
 MAX_REPORTED: Final = 4096
 """Maximum number of unusable instances that are logged."""
 PUSH_S: Final = 0.0015
-"""Shortest time between two changes, for each client. Sending one costs about 0.3 ms, so all take a fifth of a processor. The time that it
+"""Shortest time between two changes, for each client. Sending one costs about 0.3 ms, so all take a fifth of a CPU. The time that it
 takes to find the endpoints counts in the same way."""
 BATCH: Final = 16
 """Clients that are woken in one turn of the event loop."""

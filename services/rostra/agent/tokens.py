@@ -40,7 +40,7 @@ class AgentTokens:
     """Each property is a secret; empty: the anonymous token."""
 
     def __init__(self, acl: Acl, directory: Path | None) -> None:
-        """Raises ``RostraError`` if the file is damaged. If ``directory`` is None, nothing is stored."""
+        """Raises ``RostraError`` if the file is corrupt. If ``directory`` is None, nothing is stored."""
         self._file = directory / FILE if directory is not None and acl.token_persistence else None
         self._is_kept_elsewhere = directory is None and acl.token_persistence
         self.set_by_api: Mapping[str, str] = {}
@@ -91,7 +91,7 @@ class AgentTokens:
 
     def prepare(self, configured: AclTokens) -> Callable[[], None]:
         """Reads the file. Returns a function that applies it and the ``configured`` tokens, for the start and for a reload. As in Consul,
-        a reload drops what the API has set and the file does not have. Raises ``RostraError`` if the file is damaged."""
+        a reload drops what the API has set and the file does not have. Raises ``RostraError`` if the file is corrupt."""
         before, found = self._stored, _read(self._file) if self._file is not None else self._stored
 
         def apply() -> None:

@@ -164,7 +164,7 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     backups: BackupSettings | None = None
     """None: this server makes no scheduled backups."""
     seal_to: str = ""
-    """The setting ``backup.seal_to``. It also holds for backups that are saved by hand."""
+    """The setting ``backup.seal_to``. It also holds for backups that are saved manually."""
     validates_key_names: bool = False
     value_bytes: Callable[[], int] = lambda: SMALL_VALUE_BYTES
     """Returns the size of the largest value of a key that this server proposes."""

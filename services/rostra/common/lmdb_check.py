@@ -1,6 +1,6 @@
 """Checks an LMDB file in a child process, before the agent uses it.
 
-LMDB maps its file into memory, so a damaged page or a truncated file can end the process that reads it with a signal. The agent must report
+LMDB maps its file into memory, so a corrupt page or a truncated file can end the process that reads it with a signal. The agent must report
 why it does not start, so the parent explains how the child ended.
 
 Only an error that the child reports, or a signal that a bad page causes, counts as damage. If anything else ended the check (a person, or
@@ -20,17 +20,17 @@ from typing import Final, NamedTuple
 
 import lmdb
 
-EXIT_DAMAGED: Final = 3
-SIGNALS_OF_DAMAGE: Final = frozenset({signal.SIGBUS, signal.SIGSEGV, signal.SIGABRT, signal.SIGFPE, signal.SIGILL})
+EXIT_CORRUPT: Final = 3
+SIGNALS_OF_CORRUPTION: Final = frozenset({signal.SIGBUS, signal.SIGSEGV, signal.SIGABRT, signal.SIGFPE, signal.SIGILL})
 """The signals that can end a process that reads a bad page."""
-DAMAGE: Final = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError, lmdb.NotFoundError)
-"""LMDB's errors that mean a damaged file. The others are problems of the machine: memory, locks, permissions."""
+CORRUPTION: Final = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError, lmdb.NotFoundError)
+"""LMDB's errors that mean a corrupt file. The others are problems of the machine: memory, locks, permissions."""
 
 
 class Finding(NamedTuple):
     """How a check has ended. Both texts are empty if the file is whole."""
 
-    damage: str = ""
+    corruption: str = ""
     interruption: str = ""
     """Why the check has no result."""
 
@@ -47,7 +47,7 @@ class Extent(NamedTuple):
 
 
 def start_check(module: str, path: Path) -> subprocess.Popen[str]:
-    """Runs the module as a child. It reports damage with one line on standard error and ``EXIT_DAMAGED``."""
+    """Runs the module as a child. It reports damage with one line on standard error and ``EXIT_CORRUPT``."""
     command = [sys.executable, "-P", "-m", module, str(path)]
     # The child gets its own session: otherwise Ctrl-C in a terminal would also end the child.
     return subprocess.Popen(  # noqa: S603
@@ -60,19 +60,19 @@ def finding_of(child: subprocess.Popen[str]) -> Finding:
     _, errors = child.communicate()
     code = child.wait()
     reason = errors.strip().rpartition("\n")[2]
-    if code == EXIT_DAMAGED:
-        return Finding(damage=reason)
-    if -code in SIGNALS_OF_DAMAGE:
-        return Finding(damage=f"it is damaged: the process that checked it was ended by {signal.Signals(-code).name}")
+    if code == EXIT_CORRUPT:
+        return Finding(corruption=reason)
+    if -code in SIGNALS_OF_CORRUPTION:
+        return Finding(corruption=f"it is damaged: the process that checked it was ended by {signal.Signals(-code).name}")
     if code:
         return Finding(interruption=signal.Signals(-code).name if code < 0 else reason or f"exit code {code}")
     return Finding()
 
 
 def check_table(path: Path) -> Finding:
-    """Checks a file of one table in a child process. An empty file counts as damaged, although LMDB would take it for a new one."""
+    """Checks a file of one table in a child process. An empty file counts as corrupt, although LMDB would take it for a new one."""
     if not path.stat().st_size:
-        return Finding(damage="it is empty")
+        return Finding(corruption="it is empty")
     return finding_of(start_check("rostra.common.lmdb_check", path))
 
 
@@ -83,7 +83,7 @@ def extent_of(path: Path) -> Extent:
     return Extent(os.stat(path).st_size, pages * page_size, page_size)
 
 
-def _damage_of_table(path: Path) -> str:
+def _corruption_of_table(path: Path) -> str:
     """LMDB counts pages at the end that a transaction took and gave back, but never writes them. So whole pages may be missing from a
     sound file, and only reading shows whether they were in use."""
     extent = extent_of(path)
@@ -102,14 +102,14 @@ def _damage_of_table(path: Path) -> str:
 def main() -> None:
     """Runs the check in the child process."""
     try:
-        damage = _damage_of_table(Path(sys.argv[1]))
-    except (*DAMAGE, lmdb.IncompatibleError) as error:  # the second: the copy misses pages
-        damage = str(error).removeprefix(f"{sys.argv[1]}: ")
+        corruption = _corruption_of_table(Path(sys.argv[1]))
+    except (*CORRUPTION, lmdb.IncompatibleError) as error:  # the second: the copy misses pages
+        corruption = str(error).removeprefix(f"{sys.argv[1]}: ")
     except (OSError, lmdb.Error) as error:  # a problem of the machine: opening the file reports it again
         sys.exit(str(error))
-    if damage:
-        print(damage, file=sys.stderr)
-        sys.exit(EXIT_DAMAGED)
+    if corruption:
+        print(corruption, file=sys.stderr)
+        sys.exit(EXIT_CORRUPT)
 
 
 if __name__ == "__main__":

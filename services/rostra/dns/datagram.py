@@ -94,7 +94,7 @@ class DatagramListener:
             self._responses.append((response, client, source))
 
     def _send_all(self) -> None:
-        """Sending can wake a local client, which then displaces this process from the processor and its caches. So the responses leave
+        """Sending can wake a local client, which then displaces this process from the CPU and its caches. So the responses leave
         after the last question is answered."""
         responses, self._responses = self._responses, []
         for response, client, source in responses:

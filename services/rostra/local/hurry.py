@@ -66,7 +66,7 @@ class HurriedSchedule(Schedule):
         return found
 
     def ended(self, check_id: str, now: float) -> None:
-        """Schedules the next run. After an early one it is at a random time, or the checks would stay close together for good."""
+        """Schedules the next run. After an early one it is at a random time, or the checks would stay close together permanently."""
         self._running.discard(check_id)
         if (interval_s := self._early.pop(check_id, None)) is None:
             self._ran_early.discard(check_id)

@@ -25,7 +25,7 @@ import lmdb
 from google.protobuf.message import DecodeError
 
 from rostra.common.files.durable import changing_directory, make_directory
-from rostra.common.lmdb_check import DAMAGE, check_table
+from rostra.common.lmdb_check import CORRUPTION, check_table
 from rostra.common.model.catalog import Check, Service
 from rostra.common.model.proto import check_from_proto, check_to_proto, service_from_proto, service_to_proto
 from rostra.common.model.topics import SEPARATOR, node_check_key, node_service_key
@@ -45,7 +45,7 @@ RESERVE_BYTES: Final = 1 << 20
 NOTHING_CHANGED: Final = "nothing was changed: "
 
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-_DAMAGED: Final = (
+_CORRUPT: Final = (
     "The file is damaged. Delete it, and restart the agent. This loses the services, checks and maintenance modes that were set through "
     "this agent's API: register them again. Services of configuration files, containers and pods return automatically"
 )
@@ -82,8 +82,8 @@ class LocalStore:
                 elif version != VERSION:
                     raise RostraError(f"{self._path}: this version of rostra cannot read format version {version!r}")
                 records = [_read(key, value) for key, value in transaction.cursor() if key != b"version"]
-        except (*DAMAGE, DecodeError) as error:
-            raise RostraError(f"{self._path}: cannot be read: {error}. {_DAMAGED}") from error
+        except (*CORRUPTION, DecodeError) as error:
+            raise RostraError(f"{self._path}: cannot be read: {error}. {_CORRUPT}") from error
         except (OSError, lmdb.Error, ValueError) as error:
             raise RostraError(f"{self._path}: cannot be read: {error}") from error
         return {_key(record.entry): record for record in records}
@@ -122,8 +122,8 @@ class LocalStore:
 
 def _check(path: Path) -> None:
     found = check_table(path)
-    if found.damage:
-        raise RostraError(f"{path}: cannot be read: {found.damage}. {_DAMAGED}")
+    if found.corruption:
+        raise RostraError(f"{path}: cannot be read: {found.corruption}. {_CORRUPT}")
     if found.interruption:
         log.warning("the check of the registrations was ended before its end", extra={"file": path, "reason": found.interruption})
 

@@ -30,7 +30,7 @@ class HubLimits(Struct, frozen=True):
 
     leader_seats: int = 32
     """About this many processes of a fleet connect to the leader, in addition to its normal share. Their default reads and writes take one
-    hop less. Each of them may have a barrier and a batch of writes in flight, which cost the leader 0.1 ms of processor time each."""
+    hop less. Each of them may have a barrier and a batch of writes in flight, which cost the leader 0.1 ms of CPU time each."""
 
     max_topics: int = 4096
     """Maximum number of topics of discovery that nobody waits for, and of other such topics. The least recently used are released."""

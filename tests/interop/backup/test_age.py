@@ -45,7 +45,7 @@ def test_each_reads_the_key_of_the_other():
         lambda file: file.replace(b"\n---", b"\n-> other\n\n---", 1),
     ],
 )
-def test_both_refuse_a_damaged_file(damage, tmp_path):
+def test_both_refuse_a_corrupt_file(damage, tmp_path):
     text, recipient = new_key()
     (tmp_path / "key").write_text(text)
     file = damage(b"".join(seal([bytes(2 * CHUNK_BYTES)], recipient)))

@@ -18,7 +18,7 @@ from ...process.harness import prepared
 from ...process.harness.deployment import dev_agent
 
 SHORT = {"GOMAXPROCS": "1", "GOGC": "off"}
-"""For Consul's commands that end at once: without threads and garbage collection they take a fifth less processor time."""
+"""For Consul's commands that end at once: without threads and garbage collection they take a fifth less CPU time."""
 LIMIT_S = 120.0
 NODE = "Alpha"
 DEV = ("-dev", "-node-meta=rack:r1")

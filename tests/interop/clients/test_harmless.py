@@ -69,9 +69,9 @@ def follow(read, change, is_seen):
 def test_a_mistake_is_an_error_for_the_client(agent, tmp_path):
     with pytest.raises(consul.ConsulException, match="Must provide service name"):
         client_of(agent).catalog.register("senseless", "127.0.0.9", service={"ID": "nameless"})
-    damaged = tmp_path / "damaged"
-    damaged.write_text("no snapshot")
-    for words in (("catalog", "nodes", "-filter=Node =="), ("snapshot", "restore", str(damaged))):
+    corrupt = tmp_path / "damaged"
+    corrupt.write_text("no snapshot")
+    for words in (("catalog", "nodes", "-filter=Node =="), ("snapshot", "restore", str(corrupt))):
         done = run(*command(agent, *words))
         assert done.returncode == 1
         assert "Unexpected response code" in done.stderr

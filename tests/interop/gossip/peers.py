@@ -40,7 +40,7 @@ async def output_of(*command: str) -> str:
 
 
 async def listed_members(address: str) -> dict[str, str]:
-    """What the HTTP API of an agent says of each member. The command that prints the same takes a hundred times the processor time."""
+    """What the HTTP API of an agent says of each member. The command that prints the same takes a hundred times the CPU time."""
     try:
         async with httpx.AsyncClient(trust_env=False, verify=False, timeout=10) as client:
             answer = await client.get(f"http://{address}:8500/v1/agent/members")

@@ -148,7 +148,7 @@ class Crowd:
     def _is_seen_by(self, member: Member) -> bool:
         assert member.process.is_running
         seen = member.statuses()
-        if member.kind != "rostra":  # a real Serf can take a member that left and came back for leaving, for good
+        if member.kind != "rostra":  # a real Serf can take a member that left and came back for leaving, permanently
             seen = {name: "alive" if status == "leaving" else status for name, status in seen.items()}
         assert seen == self.expected
         return True

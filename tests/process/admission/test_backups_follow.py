@@ -1,4 +1,4 @@
-"""The newest scheduled backup brings back the present members and secrets, without a backup by hand."""
+"""The newest scheduled backup brings back the present members and secrets, without a backup manually."""
 
 from __future__ import annotations
 

@@ -231,11 +231,11 @@ def test_what_has_another_source_is_replaced(nodes: dict[str, Node], kind: str, 
     node = nodes[kind]
     rows = rows_of(node, Starts)
     for group in sized([list(rows)], full=[list(rows), *([each] for each in rows)]):
-        damaged = {file: rows[each].says for each in group for file in node.damage(each, DAMAGES[how])}
+        corrupt = {file: rows[each].says for each in group for file in node.damage(each, DAMAGES[how])}
         try:
             node.start().assert_whole()
             lines = node.machine.output.splitlines()
-            assert [file for file, says in damaged.items() if says and not any(says in each and str(file) in each for each in lines)] == []
+            assert [file for file, says in corrupt.items() if says and not any(says in each and str(file) in each for each in lines)] == []
             node.fill().stop()
         finally:
             node.machine.kill()
@@ -276,7 +276,7 @@ def refusal(machine: Machine) -> str:
 
 
 @pytest.mark.parametrize("how", DAMAGES)
-def test_a_damaged_backup_is_refused(nodes: dict[str, Node], tmp_path: Path, how: str) -> None:
+def test_a_corrupt_backup_is_refused(nodes: dict[str, Node], tmp_path: Path, how: str) -> None:
     site = nodes["server"].site
     copy = tmp_path / "copy.snap"
     copy.write_bytes(DAMAGES[how](max(site.machines[1].data.glob(f"{BACKUPS}.snap.age")).read_bytes()))

@@ -1,4 +1,4 @@
-"""Saving by hand in a cluster that seals."""
+"""Saving manually in a cluster that seals."""
 
 from __future__ import annotations
 

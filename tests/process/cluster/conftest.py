@@ -12,8 +12,7 @@ BLOCKS = {form: 60 + 2 * number for number, form in enumerate(FORMS)}
 
 AS_AGENTS = pytest.mark.parametrize("started", [AGENTS], indirect=True, scope="module")
 """For a test that would show nothing more with a process for each role. What the roles say to each other then, other tests make them say:
-those of this directory that are run in both forms, and those of a single node in six processes. The second form costs twice the
-processor."""
+those of this directory that are run in both forms, and those of a single node in six processes. The second form costs twice the CPU."""
 
 
 @pytest.fixture(scope="module")

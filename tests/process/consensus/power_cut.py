@@ -1,8 +1,8 @@
 """A disk that loses power: the writes and syncs that a process made in one directory, as ``strace`` saw them, and what a cut leaves of
 them.
 
-On disk for good is what was followed by an fdatasync of its file, and what went through a descriptor opened with O_DSYNC. Of anything else
-a cut keeps any part, in sectors, in any combination; and so of the last write, which had not returned yet.
+On disk permanently is what was followed by an fdatasync of its file, and what went through a descriptor opened with O_DSYNC. Of anything
+else a cut keeps any part, in sectors, in any combination; and so of the last write, which had not returned yet.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Three servers replaced one after the other while clients write: no write may fail, none that was acknowledged may be missing.
 
-By hand, ``python -m tests.process.deploy.rolling`` goes from the last version (``previous.py``) to this one, and ``-from PATH`` from any
+Manually, ``python -m tests.process.deploy.rolling`` goes from the last version (``previous.py``) to this one, and ``-from PATH`` from any
 that is installed. A client asks any server, and another one when it is refused a connection, as clients of a fleet do; an answer that is no
 success, and a connection that breaks while an answer is due, is a failed write.
 """

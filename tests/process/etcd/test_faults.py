@@ -38,7 +38,7 @@ def test_nothing_is_lost_doubled_or_stale_and_no_server_waits_longer_than_it_mus
                 gaps = [gap for server, gap in traffic.gaps(began).items() if server != victim]
                 writes_s, reads_s = (max(each) for each in zip(*gaps, strict=True))
                 print(f"{name}: {writes_s:.2f} s without writes, {reads_s:.2f} s without reads")
-                if ALL:  # a measurement by hand, on a quiet machine
+                if ALL:  # a measurement manually, on a quiet machine
                     assert writes_s < stretched(fault.writes_s), name
                     assert reads_s < stretched(fault.reads_s), name
         print(f"{traffic.check()} calls were answered, and {traffic.failed} writes were refused or have an unknown outcome")

@@ -41,7 +41,7 @@ def other_name(node: str) -> str:
 
 
 def settings_of(node: str, *, is_far: bool) -> str:
-    """For an agent that is set up by hand."""
+    """For an agent that is set up manually."""
     owners = {"agent": node, "dns": "dns", "config_file_service_registration": SERVICE}
     owners |= {"replication": REPLICATION} if is_far else {"initial_management": "operator"}
     tokens = " ".join(f'{use} = "{secret_of(owner)}"' for use, owner in owners.items())
@@ -52,7 +52,7 @@ def settings_of(node: str, *, is_far: bool) -> str:
 REPLICA_SETTINGS: Final = (
     f'acl {{ enabled = true default_policy = "deny" tokens {{ agent = "{secret_of("dns")}" dns = "{secret_of("dns")}" }} }}'
 )
-"""For a replica that is set up by hand. It must read all nodes to find the servers, as the token of DNS may."""
+"""For a replica that is set up manually. It must read all nodes to find the servers, as the token of DNS may."""
 SECURE_SETTINGS: Final = f'acl {{ tokens {{ config_file_service_registration = "{secret_of(SERVICE)}" }} }}'
 """An admitted agent gets its other tokens from the cluster."""
 
@@ -84,7 +84,7 @@ def requests_for_operator() -> Iterator[tuple[str, Json]]:
 
 
 def requests_for_agents(datacenters: Mapping[str, str]) -> Iterator[tuple[str, Json]]:
-    """For agents that are set up by hand. ``datacenters`` has that of each node."""
+    """For agents that are set up manually. ``datacenters`` has that of each node."""
     yield "/v1/acl/token", token("dns", TemplatedPolicies=[{"TemplateName": "builtin/dns"}])
     yield "/v1/acl/policy", {"Name": REPLICATION, "Rules": 'acl = "write"'}
     yield "/v1/acl/token", replication_token()

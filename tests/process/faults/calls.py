@@ -48,7 +48,7 @@ class Answer:
 
 
 class Calls:
-    """Uses the connections of ``rostra.client``, because httpx would need as much processor time as the agents."""
+    """Uses the connections of ``rostra.client``, because httpx would need as much CPU time as the agents."""
 
     def __init__(self, history: History) -> None:
         self._history = history

@@ -22,7 +22,7 @@ from .locks import KEPT, holder_in
 
 LIMIT_S: Final = 45.0
 WORK_S: Final = 15.0
-"""The part of a limit that needs the processor. A missing node has the other 30 s to become critical."""
+"""The part of a limit that needs the CPU. A missing node has the other 30 s to become critical."""
 AFTER_SPLIT_LIMIT_S: Final = 120.0
 """Members that took each other for dead try again only every 30 s, and each time one at random."""
 WELL_LIMIT_S: Final = 90.0

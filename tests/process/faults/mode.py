@@ -14,7 +14,7 @@ class Mode:
 
     engine: Literal["raft", "etcd"]
     security: Literal["open", "secure"]
-    """Set up by hand, or by ``rostra init``."""
+    """Set up manually, or by ``rostra init``."""
     datacenters: Literal[1, 2]
     processes: Literal[1, 3, 6]
     """Of a server. Three have a host each. Six share one, and then each role of a client has its own process too."""

@@ -185,8 +185,8 @@ def test_a_value_is_whole_only_with_every_byte() -> None:
     value = value_of(label)
     assert (len(value), label_of(value)) == (SIZE_MAX, label)
     mixed = value[:1000] + value_of(f"large/0/2/{SIZE_MAX}")[1000:]
-    for damaged in (value[:-1], value + b"x", value[:-1] + bytes([value[-1] ^ 1]), mixed, b""):
-        assert "damaged" in label_of(damaged)
+    for corrupt in (value[:-1], value + b"x", value[:-1] + bytes([value[-1] ^ 1]), mixed, b""):
+        assert "damaged" in label_of(corrupt)
 
 
 def test_the_truth_has_only_living_instances_and_keeps_a_dead_client_listed() -> None:

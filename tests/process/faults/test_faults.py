@@ -52,7 +52,7 @@ RUNS = [
 ]
 SEEN_LIMIT_S = 20.0
 PAUSE_S = 0.04 if SECONDS >= 600 else 0.25
-"""Short runs make some 40 calls a second, because they share the processor with other tests."""
+"""Short runs make some 40 calls a second, because they share the CPU with other tests."""
 HEALS = "every agent tells the truth after each round"
 
 pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.timeout(1800 if HAS_EVERY_FAULT else 900 + 5 * SECONDS)]

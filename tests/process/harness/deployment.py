@@ -26,7 +26,7 @@ ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
 FIVE: Final = ("gossip", "consensus", "catalog", "dns", "gateway")
 HOST: Final = "127.0.0.1"
 TRUSTING: Final = "-hcl=gossip_lan { suspicion_mult = 600 } gossip_wan { suspicion_mult = 600 }"
-"""For dev agents that join each other. Without it, a member that gets no processor for 0.4 s has failed; with it, after a minute."""
+"""For dev agents that join each other. Without it, a member that gets no CPU for 0.4 s has failed; with it, after a minute."""
 
 
 class Deployment:
@@ -221,7 +221,7 @@ def core_and_edge(directory: Path, node: str = "core") -> Deployment:
 
 
 def six_processes(directory: Path, *shared: str, node: str = "split", token: str = "") -> Deployment:
-    """The six roles, each by hand, meeting at the sockets in their data directory. All get the flags ``shared``."""
+    """The six roles, each manually, meeting at the sockets in their data directory. All get the flags ``shared``."""
     ports = Ports.free()
     data = directory / "data"
 

@@ -11,7 +11,7 @@ from tests.support.pressure import stretched
 
 LIMIT_S = 5.0
 PLAIN: Final = {"trust_env": False, "verify": False}
-"""For every client of ``http://``: no proxy, and no certificates, which take 25 ms of the processor to read."""
+"""For every client of ``http://``: no proxy, and no certificates, which take 25 ms of the CPU to read."""
 
 Json = Any
 

@@ -194,7 +194,7 @@ class Lan:
             _tc(some, "del")
 
     def _introduce(self) -> None:
-        """Each host knows the others for good, so that cutting a link is only a change of the entry."""
+        """Each host knows the others permanently, so that cutting a link is only a change of the entry."""
         for sender, host in self.hosts.items():
             entries = [self._entry(sender, receiver) for receiver in self.hosts if receiver != sender]
             _batch(host.namespace, ["neigh flush dev eth0 nud all", *entries])

@@ -1,6 +1,6 @@
 """What work costs a server, in seconds of its event loop, and the queue in which the work waits.
 
-Each figure is the middle of a range of processor time, measured at a durable server with TLS and access control on two busy cores. Change
+Each figure is the middle of a range of CPU time, measured at a durable server with TLS and access control on two busy cores. Change
 one only after a new measurement.
 """
 

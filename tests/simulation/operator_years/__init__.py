@@ -6,7 +6,7 @@
 ``years``             what each command does, as the guides say
 ``rules``             what must hold after each command
 ``outcasts``          what a removed machine has, and what it tries with that
-``faults``            what hinders a client, and how a file is damaged
+``faults``            what hinders a client, and how a file is corrupt
 ``replicas``          replicas of DNS and the gateway
 ``site``              the machines, their network, and the operator's shell
 ``product``           builds an agent. No other module uses private names of the product

@@ -220,7 +220,7 @@ class Years:
             require(ENDS, "" if re.search(rf"Treated as off.*\b{name}\b", said) else f"{name} is not named: {said}")
 
     def save(self):
-        """Writes a key, and saves a backup by hand into the place."""
+        """Writes a key, and saves a backup manually into the place."""
         if self._choose_desk():
             file = self.place / f"by-hand-{len(self._saved)}.snap.age"
             self._rostra("kv", "put", file.name, "saved")
@@ -230,7 +230,7 @@ class Years:
             self._saved_key = file.name.encode()
 
     def restore(self, which):
-        """Restores the ``newest`` backup of the place, or the ``first`` one that was saved by hand. Members and secrets stay."""
+        """Restores the ``newest`` backup of the place, or the ``first`` one that was saved manually. Members and secrets stay."""
         if not self._choose_desk() or (which == "first" and not self._saved):
             return
         self.settle()
@@ -281,7 +281,7 @@ class Years:
         self._wait_until_admitted(machine)
 
     def damage(self, name, path, how):
-        """Rule 10: the machine starts with a damaged file. If it must exit, the operator has a copy of the file."""
+        """Rule 10: the machine starts with a corrupt file. If it must exit, the operator has a copy of the file."""
         if name not in self.machines or not self._choose_desk() or not (file := self.machines[name].data / path).exists():
             return
         machine = self.machines[name]
@@ -323,7 +323,7 @@ class Years:
         return max(((prefix_and_time(each.name)[1], each) for each in files), default=(0, None))
 
     def _passed_over(self, unreadable):
-        """The recipe must stop and name one of these backups, unless one that was saved by hand is as new."""
+        """The recipe must stop and name one of these backups, unless one that was saved manually is as new."""
         try:
             taken = self.place / product.read_backup(self.place, self.key_file)[0]
         except RostraError as error:

@@ -1,4 +1,4 @@
-"""Files that people save by hand mean the same in the encodings of all systems."""
+"""Files that people save manually mean the same in the encodings of all systems."""
 
 from __future__ import annotations
 

@@ -100,7 +100,7 @@ async def test_an_unknown_slot_or_a_secret_that_cannot_be_sent_changes_nothing(t
 
 
 @pytest.mark.parametrize("content", ['{"default":', "[]", '{"agent":5}', '{"agent":" s3cret"}', b"\xff"])
-def test_a_damaged_file_is_an_error_that_names_it(tmp_path: Path, content: str | bytes) -> None:
+def test_a_corrupt_file_is_an_error_that_names_it(tmp_path: Path, content: str | bytes) -> None:
     file = tmp_path / FILE
     tokens = AgentTokens(acl(default="d"), tmp_path)
     file.write_bytes(content if isinstance(content, bytes) else content.encode())

@@ -1,4 +1,4 @@
-"""A catalog by hand: commands at growing indexes, what topics hold, and the bytes of a state."""
+"""A catalog manually: commands at growing indexes, what topics hold, and the bytes of a state."""
 
 from __future__ import annotations
 

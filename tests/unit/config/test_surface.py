@@ -1,4 +1,4 @@
-"""Both lists of the Consul surface (its sections 2.2 and 2.3, and the DNS settings of 3.5), written down by hand: every flag and key
+"""Both lists of the Consul surface (its sections 2.2 and 2.3, and the DNS settings of 3.5), written down manually: every flag and key
 works, is accepted with one warning, or is refused by its name."""
 
 from __future__ import annotations

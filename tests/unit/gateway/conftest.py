@@ -63,7 +63,7 @@ class Response:
 
 
 class Connection:
-    """A kept-alive HTTP connection, spoken by hand."""
+    """A kept-alive HTTP connection, spoken manually."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader

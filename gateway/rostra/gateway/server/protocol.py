@@ -268,7 +268,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """The client sends no more, but may still read. Requests in progress are answered, unless the current one is parked or has a
-        streamed answer other than a download: such a client is mostly gone for good."""
+        streamed answer other than a download: such a client is mostly gone permanently."""
         self._take_held()
         self._write_due()
         current = self._current

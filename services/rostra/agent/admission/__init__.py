@@ -2,7 +2,7 @@
 
 ``entry``    before the roles start: ``-init``, ``-init-from``, ``-invite``, and the first files of ``auto_encrypt``
 ``one_directory`` lets the other processes of a data directory wait for these files
-``repair``  checks the files at each later start, and replaces damaged ones
+``repair``  checks the files at each later start, and replaces corrupt ones
 ``keys``     writes and reads the keys and certificates of the node
 ``joining_node`` asks the servers for admission
 ``servers``  finds the admission ports of the hosts of ``-retry-join``

@@ -71,7 +71,7 @@ async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environm
         await repair.wait_for_writer()
         await wait_for_files(settings, last)  # with auto_encrypt, the writer may begin anew
         return
-    if last.exists() and repair.damaged():
+    if last.exists() and repair.corrupt():
         with _locked(settings):
             await repair.repair()
     repair.check_admin_env()

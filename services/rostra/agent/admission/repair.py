@@ -1,6 +1,6 @@
 """Checks the files of a node that was admitted earlier, before its roles start (docs/reference/data-folder.md).
 
-A server makes a damaged file again from its other files, and every node can fetch it at the admission port. Only the private key and
+A server makes a corrupt file again from its other files, and every node can fetch it at the admission port. Only the private key and
 ``node.json`` have no second source. A start that ends in the middle of this repeats it.
 """
 
@@ -51,11 +51,11 @@ class Repair:
         self._directory = keys.directory
         self._environment = environment
 
-    def damaged(self) -> list[Path]:
+    def corrupt(self) -> list[Path]:
         """The files that ``repair`` would replace. Raises ``RostraError`` for damage that only the operator can repair."""
         directory, admission = self._directory, self._settings.admission
         if not admission.is_on:
-            return self._damaged_of_auto_encrypt()
+            return self._corrupt_of_auto_encrypt()
         if not admission.node_key and not is_whole(directory.key, public_part):
             raise RostraError(f"{directory.key} holds no private key in PEM: {directory.way_back()}")
         readers: dict[Path, Callable[[bytes], object]] = {
@@ -67,30 +67,30 @@ class Repair:
             readers[directory.authority_key] = public_part
             if directory.secrets.exists():  # a server that version 0.3 has admitted has none at first
                 readers[directory.secrets] = _secrets
-        return [file for file, read in readers.items() if not is_whole(file, read)] + self._damaged_keyrings()
+        return [file for file, read in readers.items() if not is_whole(file, read)] + self._corrupt_keyrings()
 
     async def repair(self) -> None:
         """The caller must hold the lock of the directory. Waits while it needs a server and none answers. Raises ``RostraError``."""
-        damaged = self.damaged()
+        corrupt = self.corrupt()
         if not self._settings.admission.is_on:
-            self._repair_auto_encrypt(damaged)
+            self._repair_auto_encrypt(corrupt)
         else:
             credentials = self._directory.read_credentials()
             assert credentials is not None, "the node is admitted"
-            if self._directory.key in damaged:
+            if self._directory.key in corrupt:
                 replace_file(self._directory.key, self._settings.admission.node_key)
-            if damaged != [self._directory.key]:
-                await self._repair_secrets(credentials, damaged)
-        for file in damaged:
+            if corrupt != [self._directory.key]:
+                await self._repair_secrets(credentials, corrupt)
+        for file in corrupt:
             log.warning(REPAIRED, extra={"file": file})
 
     async def wait_for_writer(self) -> None:
         """For a process that only reads the files."""
-        if not (damaged := self.damaged()):
+        if not (corrupt := self.corrupt()):
             return
         advice = "start or restart the gossip process to replace the file"
-        log.warning("a file is damaged: waiting for a new one", extra={"file": damaged[0], "advice": advice})
-        while self.damaged():  # noqa: ASYNC110
+        log.warning("a file is damaged: waiting for a new one", extra={"file": corrupt[0], "advice": advice})
+        while self.corrupt():  # noqa: ASYNC110
             await asyncio.sleep(LOOK_S)
 
     def check_admin_env(self) -> None:
@@ -103,62 +103,62 @@ class Repair:
         if b"CONSUL_HTTP_TOKEN=" not in text or not text.endswith(b"\n"):
             log.warning("the file with the management token is empty or incomplete", extra={"file": file, "advice": ADMIN_ADVICE})
 
-    def _damaged_keyrings(self) -> list[Path]:
+    def _corrupt_keyrings(self) -> list[Path]:
         if "gossip" not in self._settings.roles.run:
             return []
-        damaged = []
+        corrupt = []
         for pool in ("lan", "wan") if self._settings.server.enabled else ("lan",):
             storage = PoolStorage(self._directory.data / "gossip", pool)
             try:
                 storage.load_keys()
             except ConfigError:
-                storage.keyring_file.read_bytes()  # a file of another user is not damaged: the start reports the ``OSError``
-                damaged.append(storage.keyring_file)
-        return damaged
+                storage.keyring_file.read_bytes()  # a file of another user is not corrupt: the start reports the ``OSError``
+                corrupt.append(storage.keyring_file)
+        return corrupt
 
-    async def _repair_secrets(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> None:
+    async def _repair_secrets(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> None:
         """The node reports when it runs, and then gets what has changed since these secrets."""
-        secrets = self._own_secrets(credentials, damaged) if credentials.is_server else None
+        secrets = self._own_secrets(credentials, corrupt) if credentials.is_server else None
         if secrets is None:
-            answer = await self._fetch(credentials, damaged)
+            answer = await self._fetch(credentials, corrupt)
             secrets, gossip_keys = answer.heritage, answer.gossip_keys
             if secrets is None:
                 self._keys.keep_certificate(answer.certificate, answer.authority)
         if secrets is not None:
             gossip_keys = secrets.gossip_keys
-            if self._directory.certificate in damaged:
+            if self._directory.certificate in corrupt:
                 self._directory.certificate.unlink(missing_ok=True)
             self._keys.keep_cluster_secrets(
                 secrets, CertificateNames.of(credentials.datacenter, credentials.domain), self._settings.addresses.advertise
             )
-        for file in self._damaged_keyrings():
+        for file in self._corrupt_keyrings():
             PoolStorage(file.parent, file.stem).save_keys(gossip_keys)
 
-    def _own_secrets(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> ClusterSecrets | None:
+    def _own_secrets(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> ClusterSecrets | None:
         """The secrets of a server from its whole files; None if these are not enough. A lone server has nobody to ask."""
         directory = self._directory
-        has_keyring = "gossip" in self._settings.roles.run and directory.data / "gossip" / "lan.keyring" not in damaged
-        if directory.secrets.exists() and directory.secrets not in damaged:
+        has_keyring = "gossip" in self._settings.roles.run and directory.data / "gossip" / "lan.keyring" not in corrupt
+        if directory.secrets.exists() and directory.secrets not in corrupt:
             secrets = _secrets(directory.secrets.read_bytes())
-        elif directory.authority in damaged or directory.authority_key in damaged:
+        elif directory.authority in corrupt or directory.authority_key in corrupt:
             return None
         else:
             authority, *former = _certificates(directory.authority.read_bytes())
-            bridges = () if directory.certificate in damaged else tuple(_certificates(directory.certificate.read_bytes())[1:])
+            bridges = () if directory.certificate in corrupt else tuple(_certificates(directory.certificate.read_bytes())[1:])
             key = directory.authority_key.read_text()
             secrets = ClusterSecrets(authority, key, (), credentials.domain, 0, tuple(former), bridges, trusts_former=bool(former))
         if not secrets.epoch and has_keyring:  # the files decide until the log has the secrets
             secrets = msgspec.structs.replace(secrets, gossip_keys=self._keys.gossip_keys())
-        return secrets if secrets.gossip_keys or not self._damaged_keyrings() else None
+        return secrets if secrets.gossip_keys or not self._corrupt_keyrings() else None
 
-    async def _fetch(self, credentials: NodeCredentials, damaged: Sequence[Path]) -> Answer:
+    async def _fetch(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> Answer:
         settings, logged = self._settings, ""
-        files = ", ".join(map(str, damaged))
+        files = ", ".join(map(str, corrupt))
         known = credentials.issuers or [f"{each.rpartition(':')[0]}:{settings.ports.admission}" for each in credentials.servers]
         while True:
             addresses = [*known, *await admission_addresses(settings, settings.admission.known_ports), *await own_ports(settings)]
             try:
-                return await first_answer(addresses, partial(self._ask, credentials, self._directory.authority not in damaged))
+                return await first_answer(addresses, partial(self._ask, credentials, self._directory.authority not in corrupt))
             except PermissionDenied as error:
                 raise RostraError(f"{files}: damaged, and the servers send no new one ({error}): {self._directory.way_back()}") from None
             except NoAnswer as failure:
@@ -177,7 +177,7 @@ class Repair:
             credentials.node, public_part(key).decode(), credentials.token, epoch=credentials.epoch, advertised=advertised, quiet=True
         )
         answer = await self._environment.ask(address, client_context(authorities=trusted), name, partial(signed, report, key))
-        if not (answer.heritage if credentials.is_server else answer.certificate and (answer.gossip_keys or not self._damaged_keyrings())):
+        if not (answer.heritage if credentials.is_server else answer.certificate and (answer.gossip_keys or not self._corrupt_keyrings())):
             raise Unavailable(f"{address}: its answer lacks the secrets")
         return answer
 
@@ -190,27 +190,27 @@ class Repair:
                 return each.decode()
         raise Unavailable(f"{address}: it does not know the CA of this node")
 
-    def _damaged_of_auto_encrypt(self) -> list[Path]:
+    def _corrupt_of_auto_encrypt(self) -> list[Path]:
         directory = self._directory
         readers: dict[Path, Callable[[bytes], object]] = {directory.client_authorities: _certificates, directory.authority: _certificates}
         readers |= {directory.authority_key: public_part} if self._settings.admission.issues else {directory.key: public_part}
         readers |= {} if self._settings.admission.issues else {directory.certificate: _certificates}
-        damaged = [file for file, read in readers.items() if file.exists() and not is_whole(file, read)]
-        if self._settings.admission.issues and (lost := [file for file in damaged if file != directory.client_authorities]):
+        corrupt = [file for file, read in readers.items() if file.exists() and not is_whole(file, read)]
+        if self._settings.admission.issues and (lost := [file for file in corrupt if file != directory.client_authorities]):
             raise RostraError(
                 f"{lost[0]} is damaged: move the directory {directory.path} away, and start again. This server then creates a new client CA, "
                 "which applications must fetch again"
             )
-        return damaged
+        return corrupt
 
-    def _repair_auto_encrypt(self, damaged: Sequence[Path]) -> None:
+    def _repair_auto_encrypt(self, corrupt: Sequence[Path]) -> None:
         """The running node fetches the CAs of the other servers, and a client also its certificate. The caller begins that anew."""
         directory = self._directory
         if self._settings.admission.issues:
             replace_file(directory.client_authorities, directory.authority.read_bytes())
             return
-        has_certificate = list(damaged) == [directory.client_authorities]
-        for file in damaged if has_certificate else (directory.authority, *damaged, directory.certificate):
+        has_certificate = list(corrupt) == [directory.client_authorities]
+        for file in corrupt if has_certificate else (directory.authority, *corrupt, directory.certificate):
             file.unlink(missing_ok=True)
 
 

@@ -30,7 +30,7 @@ class NoAnswer(Unavailable):
 
 
 async def first_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
-    """Asks each address once, until a server answers or refuses for good. Raises ``PermissionDenied`` or ``NoAnswer``.
+    """Asks each address once, until a server answers or refuses permanently. Raises ``PermissionDenied`` or ``NoAnswer``.
     Only the referrals of ``addresses`` themselves are followed."""
     reasons: list[Unavailable] = []
     given = list(addresses)

@@ -38,7 +38,7 @@ _THRESHOLDS: Final = {
 }
 """Like ``H2PingUseTLS``, these are in ``ChkType``, and not in the definition of a snapshot's check."""
 _NEWER: Final = frozenset({"H2PING", "UDP", "OSService", "TCPUseTLS", "TLSServerName", "DisableRedirects", "FailuresBeforeWarning"})
-_DAMAGED: Final = "it is damaged, or has an unknown format"
+_CORRUPT: Final = "it is damaged, or has an unknown format"
 
 
 class _ServiceFile(Struct, rename="pascal"):
@@ -144,7 +144,7 @@ def _decoded(content: bytes, kind: type[File]) -> File:
     try:
         return msgspec.json.decode(content, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        raise ValueError(_DAMAGED) from None
+        raise ValueError(_CORRUPT) from None
 
 
 def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
@@ -154,7 +154,7 @@ def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
     except OddField as error:
         raise ValueError(f"its field {error} cannot be read") from None
     except (ValueError, OverflowError):
-        raise ValueError(_DAMAGED) from None
+        raise ValueError(_CORRUPT) from None
 
 
 def living_members(journal: Path) -> dict[str, str]:

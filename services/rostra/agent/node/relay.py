@@ -506,7 +506,7 @@ def _give_up(order: _Order) -> None:
 
 
 def _read(file: Path) -> _Stored:
-    """A damaged file counts as empty: the processes that run report again."""
+    """A corrupt file counts as empty: the processes that run report again."""
     try:
         return msgspec.json.decode(file.read_bytes(), type=_Stored)
     except FileNotFoundError:

@@ -169,7 +169,7 @@ def empty_state(index: int, term: int, time_ns: int) -> CatalogState:
 
 
 class Loader:
-    """Rebuilds a state from the bytes of a snapshot. Raises ``Conflict`` if the snapshot is damaged, incomplete or of another version.
+    """Rebuilds a state from the bytes of a snapshot. Raises ``Conflict`` if the snapshot is corrupt, incomplete or of another version.
 
     ``former``: the store that the new state will replace. Keys that have not changed are shared with it, so that their values are not in
     memory twice."""

@@ -20,7 +20,7 @@ class Replayed(NamedTuple):
 
 
 async def replay(events: AsyncIterable[AttachEvent]) -> Replayed:
-    """Raises ``Conflict`` for a damaged snapshot, and ``Unsupported`` for a command of a later version."""
+    """Raises ``Conflict`` for a corrupt snapshot, and ``Unsupported`` for a command of a later version."""
     state, loader, has_commands = CatalogState(), Loader(), False
     async for event in events:
         match event:

@@ -60,7 +60,7 @@ class AccessTable(Table[str, R]):
         for changed in (old, record):
             if changed is not None:
                 self._journal.touch(ACCESS_TOPIC, changed_key(changed))
-        if old is not None and self._by_other.get(self._other_key(old)) == key:  # a damaged backup can have a name twice
+        if old is not None and self._by_other.get(self._other_key(old)) == key:  # a corrupt backup can have a name twice
             del self._by_other[self._other_key(old)]
         if record is not None:
             self._by_other[self._other_key(record)] = key

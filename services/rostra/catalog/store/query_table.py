@@ -28,7 +28,7 @@ class QueryTable(Table[str, PreparedQuery]):
         self._journal.undo_with(partial(self.set, key, old))
         self._journal.touch(QUERIES_TOPIC, key)
         if old is not None:
-            if self._by_name.get(old.name.lower()) == key:  # a damaged backup can have a name twice
+            if self._by_name.get(old.name.lower()) == key:  # a corrupt backup can have a name twice
                 del self._by_name[old.name.lower()]
             if old.session:
                 bound = self._by_session[old.session.lower()]

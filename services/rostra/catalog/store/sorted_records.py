@@ -50,7 +50,7 @@ class _Chunk(Struct, frozen=True, gc=False):
     packed: Struct
 
     def before(self, key: bytes, least: int = 0) -> int:
-        """How many records have a lower key. It touches only those that it compares, because each is a miss of the processor's cache."""
+        """How many records have a lower key. It touches only those that it compares, because each is a miss of the CPU's cache."""
         packed = self.packed
         return bisect_left(_FIELDS, key, least, self.count, key=lambda name: getattr(packed, name).key)
 

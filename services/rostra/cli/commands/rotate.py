@@ -158,7 +158,7 @@ def changes_left(api: Api) -> dict[str, int]:
 
 def wait_for_backup(api: Api) -> bool:
     """Waits until each server that saves has a backup with the present members and secrets. Returns False, and prints the advice to save
-    one by hand, if that cannot be expected."""
+    one manually, if that cannot be expected."""
     said, began_at = "", time.monotonic()
     status = _status(api)
     while (found := _backup_progress(status))[0] == "waiting" and time.monotonic() - began_at < BACKUP_WAIT_S:

@@ -165,7 +165,7 @@ def _parsed(address: str) -> tuple[IPv4Address | IPv6Address | str, str]:
 
 
 def _fingerprint_in(file: Path) -> str:
-    """Empty if the file is damaged."""
+    """Empty if the file is corrupt."""
     try:
         data = file.read_bytes()
         if file.name == "invite":

@@ -25,8 +25,8 @@ SUCCESSOR_MAX_S: Final = 60.0
 
 
 async def await_successor(agent: Agent, service: Service, listening: Listening, hurried: asyncio.Event) -> bool:
-    """Returns whether another process serves the same port from now on. Does not wait if the server stops for good, nor when ``hurried`` is
-    set, nor without an agent."""
+    """Returns whether another process serves the same port from now on. Does not wait if the server stops permanently, nor when ``hurried``
+    is set, nor without an agent."""
     deadline = asyncio.get_running_loop().time() + SUCCESSOR_MAX_S
     while not hurried.is_set() and is_kept_by_gunicorn(listening) and asyncio.get_running_loop().time() < deadline:
         try:

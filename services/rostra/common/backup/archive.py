@@ -59,7 +59,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 
 class BadSnapshot(BadRequest):
-    """The file is not a backup, is from another program, or is damaged."""
+    """The file is not a backup, is from another program, or is corrupt."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, field="body")

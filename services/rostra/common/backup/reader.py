@@ -177,7 +177,7 @@ class SnapshotReader:
         return self._taken(record, size)
 
     def _own_records(self, piece: bytes) -> Iterator[Record | KeyRun]:
-        """rostra writes no record that it cannot restore, so such a record means a damaged file."""
+        """rostra writes no record that it cannot restore, so such a record means a corrupt file."""
         self._frames.feed(piece)
         try:
             while frames := self._frames.take(FRAMES_AT_ONCE):

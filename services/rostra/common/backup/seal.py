@@ -38,7 +38,7 @@ _STANZA: Final = re.compile(rb"->((?: [!-~]+)+)\n((?:[A-Za-z0-9+/]{64}\n)*[A-Za-
 _HEADER_END: Final = re.compile(rb"\n--- ([A-Za-z0-9+/]{43})\n.{%d}" % NONCE_BYTES, re.DOTALL)
 _ARMOR_END: Final = b"-----ENDAGEENCRYPTEDFILE-----"
 _OTHER_KEY: Final = re.compile(r"AGE-(SECRET-KEY-PQ|PLUGIN-[A-Z0-9._+-]+)-1", re.IGNORECASE)
-_DAMAGED_HEADER: Final = "the sealed snapshot is damaged or cut off: its header cannot be read"
+_CORRUPT_HEADER: Final = "the sealed snapshot is damaged or cut off: its header cannot be read"
 
 
 class WrongKey(BadRequest):
@@ -124,7 +124,7 @@ class Opener:
     def feed(self, data: bytes) -> Iterator[bytes]:
         if self._head:
             if not self._head.startswith(data[: len(self._head)]):
-                raise BadSnapshot(_DAMAGED_HEADER)
+                raise BadSnapshot(_CORRUPT_HEADER)
             self._head, data = self._head[len(data) :], data[len(self._head) :]
         for chunk in self._chunks.feed(data):
             yield self._opened(*chunk)
@@ -153,12 +153,12 @@ def unseal(pieces: Iterable[bytes], keys: Sequence[X25519PrivateKey]) -> Iterato
     rest, held = _without_armor(iter(pieces)), b""
     while (end := _HEADER_END.search(held, 0, MAX_HEADER_BYTES)) is None:
         if len(held) >= MAX_HEADER_BYTES or (piece := next(rest, None)) is None:
-            raise BadSnapshot(_DAMAGED_HEADER)
+            raise BadSnapshot(_CORRUPT_HEADER)
         held += piece
     header = held[: end.start() + len(b"\n---")]
     file_key = _file_key(header.removesuffix(b"---"), keys)
     if not hmac.compare_digest(_mac(file_key, header), end[1]):
-        raise BadSnapshot(_DAMAGED_HEADER)
+        raise BadSnapshot(_CORRUPT_HEADER)
     opener = Opener(ChaCha20Poly1305(_derived(file_key, end[0][-NONCE_BYTES:], b"payload")))
 
     def plain() -> Iterator[bytes]:
@@ -220,7 +220,7 @@ def _file_key(header: bytes, keys: Sequence[X25519PrivateKey]) -> bytes:
             try:
                 shared = key.exchange(X25519PublicKey.from_public_bytes(share))
             except ValueError:  # a wrong length, or a point of low order
-                raise BadSnapshot(_DAMAGED_HEADER) from None
+                raise BadSnapshot(_CORRUPT_HEADER) from None
             with suppress(InvalidTag):
                 return _wrapper(shared, share, key.public_key()).decrypt(bytes(12), wrapped, None)
     raise WrongKey("it was sealed to another key")
@@ -233,7 +233,7 @@ def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
     found, place = [], len(_VERSION) + 1
     while place < len(header):
         if (stanza := _STANZA.match(header, place)) is None:
-            raise BadSnapshot(_DAMAGED_HEADER)
+            raise BadSnapshot(_CORRUPT_HEADER)
         place, (kind, *arguments) = stanza.end(), stanza[1].split()
         if kind == b"X25519":
             found.append((_from_base64(b" ".join(arguments), KEY_BYTES), _from_base64(stanza[2], FILE_KEY_BYTES + TAG_BYTES)))
@@ -241,7 +241,7 @@ def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
             body = stanza[2].replace(b"\n", b"")
             _from_base64(body, len(body) * 3 // 4)
         if kind == b"scrypt" and stanza.span() != (len(_VERSION) + 1, len(header)):  # a passphrase excludes other recipients
-            raise BadSnapshot(_DAMAGED_HEADER)
+            raise BadSnapshot(_CORRUPT_HEADER)
     return found
 
 
@@ -266,4 +266,4 @@ def _from_base64(text: bytes, size: int) -> bytes:
     with suppress(ValueError):
         if len(data := base64.b64decode(text + b"==")) == size and _base64(data) == text:
             return data
-    raise BadSnapshot(_DAMAGED_HEADER)
+    raise BadSnapshot(_CORRUPT_HEADER)

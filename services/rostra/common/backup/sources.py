@@ -1,5 +1,5 @@
 """Finds the backup that a person names, and opens its seal. Everything here blocks. Errors are ``BadRequest``, and ``BadSnapshot`` for a
-damaged seal."""
+corrupt seal."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells a pod that is stopped for good from one that restarts. Kubernetes sends both the same signal."""
+"""Tells a pod that is stopped permanently from one that restarts. Kubernetes sends both the same signal."""
 
 from __future__ import annotations
 

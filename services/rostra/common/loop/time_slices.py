@@ -28,7 +28,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 T = TypeVar("T")
 
 SLICE_S: Final = 0.001
-"""Time that passes, not processor time. On a busy machine a slice does less work, but at least one step."""
+"""Time that passes, not CPU time. On a busy machine a slice does less work, but at least one step."""
 BATCH_SLICE_S: Final = 0.008
 """CPU time of a ``BatchSlice``: enough for about 64 registrations, and below the limit of 10 ms for a step."""
 LARGE_SLICES: Final = 100
@@ -36,7 +36,7 @@ LARGE_SLICES: Final = 100
 CHECK_EVERY: Final = 16
 """Items between two checks of the clock."""
 OVERRUN_S: Final = 0.02
-"""Some steps of a request cannot be divided. After a turn with this much processor time, the lane rests for as long as the turn took."""
+"""Some steps of a request cannot be divided. After a turn with this much CPU time, the lane rests for as long as the turn took."""
 MAX_REST_S: Final = 1.0
 
 _numbers: Final = count(1)
@@ -190,7 +190,7 @@ class _Lane:
         """Tasks that have left ``_waiting``, but run only in the next turn. Until then, no other task may take the slice."""
         self._served = 0
         self._end = 0.0
-        self._processor_s = 0.0
+        self._cpu_s = 0.0
         self._is_scheduled = False
 
     def take_if_free(self) -> bool:
@@ -219,7 +219,7 @@ class _Lane:
         if not self._served:
             self._end = perf_counter() + SLICE_S
             if self._rests:  # this clock is a system call, at which a busy machine often runs another process
-                self._processor_s = thread_time()
+                self._cpu_s = thread_time()
             self._schedule()
         elif perf_counter() >= self._end:
             return False
@@ -232,7 +232,7 @@ class _Lane:
             self._loop.call_soon(self._end_turn)
 
     def _end_turn(self) -> None:
-        if self._rests and self._served and thread_time() - self._processor_s > OVERRUN_S:
+        if self._rests and self._served and thread_time() - self._cpu_s > OVERRUN_S:
             self._loop.call_later(min(perf_counter() - self._end, MAX_REST_S), self._wake)
         else:
             self._wake()

@@ -3,7 +3,7 @@
 The parser of the head is lenient, because only the status code matters to a check: a service that sends both a length and a transfer
 coding, or line feeds without carriage returns, is healthy. httptools parses the body; it gets a strict head instead of the server's.
 
-A library such as httpx takes nine times as much processor time for each new connection (docs/design/local.md#checks).
+A library such as httpx takes nine times as much CPU time for each new connection (docs/design/local.md#checks).
 """
 
 from __future__ import annotations

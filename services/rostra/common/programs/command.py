@@ -1,6 +1,6 @@
 """Runs the program of a check, a watch or a look-up of addresses, and kills all processes that it leaves.
 
-Does not use asyncio.create_subprocess_exec: uvloop's version forks the whole agent, which takes 5.4 ms of processor time. The vfork of
+Does not use asyncio.create_subprocess_exec: uvloop's version forks the whole agent, which takes 5.4 ms of CPU time. The vfork of
 ``subprocess`` and a pidfd take 0.33 ms (docs/design/local.md#checks).
 """
 

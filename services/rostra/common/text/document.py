@@ -38,7 +38,7 @@ _LOOKALIKES = {
     **dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\u2018\u2019", 'a typographic quote: write "'),
     **dict.fromkeys("\u00a0\u2007\u202f\u3000\u200b\ufeff", "a character that only looks like a space: write a space"),
 }
-"""Characters that word processors and web pages use instead of quotes and spaces."""
+"""Characters that word CPUs and web pages use instead of quotes and spaces."""
 
 
 class Node(Struct, frozen=True):

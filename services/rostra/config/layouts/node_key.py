@@ -101,7 +101,7 @@ def _key(file: str, directory: AdmissionDirectory, credentials: NodeCredentials 
 
 
 def _stored_key(directory: AdmissionDirectory) -> bytes | None:
-    """None if the file is missing or damaged. The start then writes it again."""
+    """None if the file is missing or corrupt. The start then writes it again."""
     from rostra.common.admission.node_key import read_node_key
 
     try:

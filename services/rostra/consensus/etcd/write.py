@@ -201,7 +201,7 @@ class Writer:
             if open_at and held.has_skipped:
                 raise UnknownOutcome("the answer of etcd was lost, and the log has been trimmed since")
             if open_at <= held.last_index:
-                open_at = 0  # another batch has the place, so the attempt has failed for good
+                open_at = 0  # another batch has the place, so the attempt has failed permanently
                 held.seek(nonce)
             batch, first = make(), held.last_index + 1
             request = append_request(state.keys, held, batch, None if election is None else election(batch))

@@ -22,7 +22,7 @@ from typing import Final
 import lmdb
 import msgspec
 
-from rostra.common.lmdb_check import DAMAGE, EXIT_DAMAGED, extent_of, finding_of, start_check
+from rostra.common.lmdb_check import CORRUPTION, EXIT_CORRUPT, extent_of, finding_of, start_check
 from rostra.consensus.core.configuration import decode_configuration
 from rostra.consensus.storage.disk_store import JOURNAL_FILE
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
@@ -81,8 +81,8 @@ class StoreCheck:
         if self._child is None or self._child.returncode is not None:
             return
         found = finding_of(self._child)
-        if found.damage:
-            raise refusal(self._directory, found.damage)
+        if found.corruption:
+            raise refusal(self._directory, found.corruption)
         if found.interruption and not self._is_stopped:
             log.warning("the check of the log was ended before its end", extra={"folder": self._directory, "reason": found.interruption})
 
@@ -166,9 +166,9 @@ def main() -> None:
     """Runs the check in the child process."""
     try:
         check_here(Path(sys.argv[1]))
-    except (StorageDamaged, ValueError, struct.error, *DAMAGE) as error:
+    except (StorageDamaged, ValueError, struct.error, *CORRUPTION) as error:
         print(error, file=sys.stderr)
-        sys.exit(EXIT_DAMAGED)
+        sys.exit(EXIT_CORRUPT)
     except (RostraError, OSError, lmdb.Error) as error:  # a problem of the machine or a newer format: opening the log reports it again
         sys.exit(str(error))
 

@@ -36,7 +36,7 @@ import msgspec
 
 from rostra.common.files.durable import make_directory, sync_directory
 from rostra.common.files.locks import Taken, lock_file
-from rostra.common.lmdb_check import DAMAGE
+from rostra.common.lmdb_check import CORRUPTION
 from rostra.consensus.core.model import Entry, EntryKind, HardState, Recovered, SnapshotMeta, Write
 from rostra.consensus.storage.lmdb_file import SPARE_BYTES, LmdbFile, remove_copies
 from rostra.consensus.storage.storage import StorageDamaged, StorageFailed, StorageFull
@@ -106,7 +106,7 @@ class LmdbStore:
                 remove_copies(directory)
         except (lmdb.Error, OSError) as error:
             self._unlock()
-            kind = StorageDamaged if isinstance(error, DAMAGE) else StorageFailed
+            kind = StorageDamaged if isinstance(error, CORRUPTION) else StorageFailed
             raise kind(f"{self._path}: the log cannot be opened: {error}") from error
         self._file_in_use = threading.Lock()
         """Held by the thread that reads entries, so that ``shrink`` does not close the file under it."""
@@ -144,7 +144,7 @@ class LmdbStore:
         return store_id
 
     def _check_names(self, transaction: lmdb.Transaction, version: int) -> None:
-        """Some values are optional, so one whose name is damaged would count as never written."""
+        """Some values are optional, so one whose name is corrupt would count as never written."""
         names = {bytes(name) for name in transaction.cursor().iternext(values=False)}
         if unknown := names - _META_KEYS:
             raise StorageDamaged(f"{self._path}: the name of a value is damaged: {min(unknown)[:40]!r}")

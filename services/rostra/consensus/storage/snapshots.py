@@ -6,7 +6,7 @@ So after a crash at any point, the snapshot that the log store names exists.
 Format: magic with format version, length and CRC-32 of the header, header (``SnapshotMeta``), data, length and CRC-32 of the data.
 
 A snapshot that is being received may be interrupted and resumed. The size of the partial data is the offset at which it continues. A crash
-may have damaged the partial data. The length and the checksum from the sender show this at the end: the snapshot is then discarded, and
+may have corrupt the partial data. The length and the checksum from the sender show this at the end: the snapshot is then discarded, and
 sent again from the start.
 """
 
@@ -80,7 +80,7 @@ class SnapshotStore(Protocol):
         ...
 
     def read(self, meta: SnapshotMeta, offset: int = 0) -> Iterator[bytes]:
-        """The data from ``offset`` on, in chunks of at most ``CHUNK_BYTES``. Raises ``StorageDamaged`` at the end if it was damaged."""
+        """The data from ``offset`` on, in chunks of at most ``CHUNK_BYTES``. Raises ``StorageDamaged`` at the end if it was corrupt."""
         ...
 
     def measure(self, meta: SnapshotMeta) -> tuple[int, int]:
@@ -212,22 +212,22 @@ class _FileWriter:
 
 def _layout(file: BinaryIO, meta: SnapshotMeta) -> tuple[int, int, int]:
     """The start, length and checksum of the data. Raises ``StorageDamaged`` if the header is not the one of ``meta``."""
-    damaged = StorageDamaged(f"{file.name} is damaged or cut short")
+    corrupt = StorageDamaged(f"{file.name} is damaged or cut short")
     file_size = os.fstat(file.fileno()).st_size
     head = file.read(len(MAGIC) + _HEAD.size)
     if len(head) < len(MAGIC) + _HEAD.size or not head.startswith(MAGIC):
-        raise damaged
+        raise corrupt
     length, checksum = _HEAD.unpack_from(head, len(MAGIC))
     header = file.read(length)
     if zlib.crc32(header) != checksum or _DECODER.decode(header) != meta:
-        raise damaged
+        raise corrupt
     start = len(head) + length
     if file_size < start + _TAIL.size:
-        raise damaged
+        raise corrupt
     file.seek(file_size - _TAIL.size)
     size, data_checksum = _TAIL.unpack(file.read(_TAIL.size))
     if start + size + _TAIL.size != file_size:
-        raise damaged
+        raise corrupt
     return start, size, data_checksum
 
 

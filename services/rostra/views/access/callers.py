@@ -52,7 +52,7 @@ class DownPolicy(enum.Enum):
 
 
 class TokenPermissions:
-    """What one token may do and see in this process. After a change of that, ``is_current`` is False for good, and the listeners are
+    """What one token may do and see in this process. After a change of that, ``is_current`` is False permanently, and the listeners are
     called."""
 
     __slots__ = ("_listeners", "caller", "is_current", "may_write_keys", "permits_anything", "scope", "visible")

@@ -1,4 +1,4 @@
-"""A start with one damaged file of admission. tests/process/admission/test_data_directory.py has the real agents."""
+"""A start with one corrupt file of admission. tests/process/admission/test_data_directory.py has the real agents."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_an_encrypted_key_counts_as_corrupt(tmp_path, form):
     assert not repair.is_whole(file, public_part)
 
 
-async def test_what_only_the_damaged_secrets_had_returns_with_the_first_report(site):
+async def test_what_only_the_corrupt_secrets_had_returns_with_the_first_report(site):
     await site.rotate(SecretKind.AUTHORITY)
     site.server.keys.directory.secrets.write_bytes(b"")
     await site.server.start()

@@ -154,7 +154,7 @@ def test_after_consul_has_run_again_the_operator_decides(directory: Path) -> Non
 
 
 @pytest.mark.parametrize("how", DAMAGES)
-def test_a_damaged_receipt_is_named_and_the_operator_decides(directory: Path, how: str) -> None:
+def test_a_corrupt_receipt_is_named_and_the_operator_decides(directory: Path, how: str) -> None:
     start(directory)
     receipt = directory / OWN / RECEIPT
     receipt.write_bytes(DAMAGES[how](receipt.read_bytes()))

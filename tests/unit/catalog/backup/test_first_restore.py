@@ -48,7 +48,7 @@ async def test_the_catalog_is_not_ready_and_knows_no_token_until_it_has_the_back
     await stop(world.task)
 
 
-async def test_a_damaged_copy_ends_the_role_and_stays(tmp_path: Path) -> None:
+async def test_a_corrupt_copy_ends_the_role_and_stays(tmp_path: Path) -> None:
     world = await started(file := tmp_path / "copy", lived().backup()[:-20])
     await world.role.writes.write(FIRST_TOKEN)
     await until(world.task.done)

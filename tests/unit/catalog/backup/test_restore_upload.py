@@ -37,7 +37,7 @@ async def test_the_result_and_the_log_name_what_did_not_come_back(caplog: pytest
     assert "raft_first_index = 1000000100" in restored.warnings[0]
 
 
-async def test_a_file_that_is_damaged_at_its_end_proposes_nothing() -> None:
+async def test_a_file_that_is_corrupt_at_its_end_proposes_nothing() -> None:
     book = Book()
     with pytest.raises(BadSnapshot, match="its state has"):
         await upload(book, consuls_file(*KEYS, Size=1))

@@ -144,7 +144,7 @@ def test_length_rules_and_warnings_have_limits() -> None:
 @pytest.mark.ci
 @pytest.mark.timeout(120)
 def test_no_text_takes_quadratic_time(part: str) -> None:
-    """The longest texts take less than a second of the processor; a quadratic step takes minutes, and meets the timeout."""
+    """The longest texts take less than a second of the CPU; a quadratic step takes minutes, and meets the timeout."""
     for start in ("", "{", '{"key": "', "x = "):
         text = (start + part * MAX_LENGTH)[:MAX_LENGTH]
         with contextlib.suppress(BadRequest):

@@ -92,8 +92,8 @@ def test_an_older_file_is_not_taken_because_the_newest_cannot_be_read(place, nam
 def test_no_cut_makes_a_backup_something_else_whatever_its_name(place, to):
     older, newest = place.save(A, 10, 0, "monday.tgz"), Path(place.save(A, 20, 60, "tuesday.tgz", to=to))
     whole = newest.read_bytes()
-    for damaged in (*(whole[:size] for size in (0, 1, 2, 10, 19, 100)), bytes(len(whole)), b"-----BEGIN AGE"):
-        newest.write_bytes(damaged)
+    for corrupt in (*(whole[:size] for size in (0, 1, 2, 10, 19, 100)), bytes(len(whole)), b"-----BEGIN AGE"):
+        newest.write_bytes(corrupt)
         assert place.offered(f"{newest} may be the newest") == [older]
         assert [(each.source, bool(each.problem)) for each in list_backups(str(place.path), str(place.key))][1] == (str(newest), True)
 

@@ -1,4 +1,4 @@
-"""The records of Consul's file: odd ones are kept or named, and a file that is damaged or made to exhaust the reader is refused."""
+"""The records of Consul's file: odd ones are kept or named, and a file that is corrupt or made to exhaust the reader is refused."""
 
 from __future__ import annotations
 

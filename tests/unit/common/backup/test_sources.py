@@ -79,6 +79,6 @@ def test_a_file_with_only_other_keys_says_so():
 def test_an_armored_file_that_is_cut_or_goes_on_is_refused():
     keys, file = private_keys(KEY), ARMORED.strip().encode()
     assert b"".join(unseal([bytes([each]) for each in file], keys)) == b"plain"
-    for damaged in (*(file[:place] for place in range(len(file))), file + b"x", file.replace(b"\n", b"\n!", 2)):
+    for corrupt in (*(file[:place] for place in range(len(file))), file + b"x", file.replace(b"\n", b"\n!", 2)):
         with pytest.raises(BadSnapshot):
-            list(unseal([damaged], keys))
+            list(unseal([corrupt], keys))

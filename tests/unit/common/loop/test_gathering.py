@@ -10,7 +10,7 @@ from tests.support.virtual_time import in_virtual_time
 
 
 def turns_of(work, each_turn=lambda: None):
-    """Runs a coroutine by hand, and returns how often it has yielded. It must not wait for a future."""
+    """Runs a coroutine manually, and returns how often it has yielded. It must not wait for a future."""
     turns = 0
     for awaited in work.__await__():
         assert awaited is None

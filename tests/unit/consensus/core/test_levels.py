@@ -1,4 +1,4 @@
-"""Versions side by side: a kind of command that is new is used only once every server understands it, and from then on for good
+"""Versions side by side: a kind of command that is new is used only once every server understands it, and from then on permanently
 (docs/design/versions.md)."""
 
 from __future__ import annotations

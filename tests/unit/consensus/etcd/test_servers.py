@@ -239,7 +239,7 @@ async def test_a_joining_node_never_takes_half_a_snapshot_for_the_whole(monkeypa
 
 @pytest.mark.parametrize("kept", [slice(-5), slice(5, None)])
 @in_virtual_time
-async def test_a_damaged_snapshot_is_noticed(kept: slice) -> None:
+async def test_a_corrupt_snapshot_is_noticed(kept: slice) -> None:
     async with Cluster(snapshot_threshold=20) as cluster:
         server = cluster.start("a")
         await cluster.leader()

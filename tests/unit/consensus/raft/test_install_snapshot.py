@@ -114,15 +114,15 @@ async def test_it_goes_on_where_it_broke_off_and_is_installed_once_it_is_whole(t
         assert b"".join(snapshots.read(way.meta)) == DATA
 
 
-async def test_a_damaged_piece_is_refused_and_what_was_there_before_it_stays(tmp_path: Path) -> None:
+async def test_a_corrupt_piece_is_refused_and_what_was_there_before_it_stays(tmp_path: Path) -> None:
     async with running(DiskStore(tmp_path / "log"), FileSnapshots(tmp_path / "snapshots")) as receiver:
         way = Way(receiver)
-        damaged = raft_pb2.SnapshotChunk(offset=0, data=b"damaged", crc32=1)
+        corrupt = raft_pb2.SnapshotChunk(offset=0, data=b"damaged", crc32=1)
 
         async def requests() -> AsyncIterator[raft_pb2.InstallSnapshotRequest]:
             yield raft_pb2.InstallSnapshotRequest(hello=way.peers.hello())
             yield raft_pb2.InstallSnapshotRequest(offer=way_offer(way))
-            yield raft_pb2.InstallSnapshotRequest(chunk=damaged)
+            yield raft_pb2.InstallSnapshotRequest(chunk=corrupt)
 
         with pytest.raises(BadRequest, match="out of place or damaged"):
             async for _ in way.servicer.InstallSnapshot(requests(), None):

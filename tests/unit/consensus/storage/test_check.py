@@ -137,7 +137,7 @@ def flip_a_bit_of_an_entry(directory: Path) -> None:
 
 
 @pytest.mark.ci
-def test_the_role_does_not_open_a_damaged_store(directory: Path) -> None:
+def test_the_role_does_not_open_a_corrupt_store(directory: Path) -> None:
     flip_a_bit_of_an_entry(directory)
     with pytest.raises(StorageDamaged, match=r"entry \d+ has a wrong checksum"):
         role_on(directory)

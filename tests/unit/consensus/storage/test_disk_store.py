@@ -1,4 +1,4 @@
-"""The journal before the log: what a crash, a damaged disk or an older version makes of it. ``test_store`` has what all stores promise."""
+"""The journal before the log: what a crash, a corrupt disk or an older version makes of it. ``test_store`` has what all stores promise."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_a_record_that_is_half_there_was_never_acknowledged(directory: Path) -> 
 
 
 @pytest.mark.ci
-def test_a_damaged_record_with_others_after_it_is_found(directory: Path) -> None:
+def test_a_corrupt_record_with_others_after_it_is_found(directory: Path) -> None:
     journal = bytearray((directory / JOURNAL_FILE).read_bytes())
     journal[records(journal)[2] + 20] ^= 1
     (directory / JOURNAL_FILE).write_bytes(journal)
@@ -79,7 +79,7 @@ def test_a_journal_whose_records_are_zeroed_is_damage(directory: Path) -> None:
         DiskStore(directory)
 
 
-def test_a_damaged_record_before_a_good_one_is_found_without_a_seal(tmp_path: Path) -> None:
+def test_a_corrupt_record_before_a_good_one_is_found_without_a_seal(tmp_path: Path) -> None:
     path = tmp_path / JOURNAL_FILE
     journal = Journal(path, 1000)
     journal.begin(7)

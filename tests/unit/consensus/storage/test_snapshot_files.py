@@ -86,7 +86,7 @@ async def test_the_end_of_a_file_that_never_got_its_name_is_not_taken_for_data(t
     assert b"".join(files.store.read(NEW)) == DATA
 
 
-async def test_what_a_crash_left_damaged_is_thrown_away_at_the_end_and_not_installed(tmp_path: Path) -> None:
+async def test_what_a_crash_left_corrupt_is_thrown_away_at_the_end_and_not_installed(tmp_path: Path) -> None:
     snapshots = FileSnapshots(tmp_path)
     files = SnapshotFiles(snapshots)
     first = await files.begin(NEW, len(DATA))
@@ -228,7 +228,7 @@ def test_a_crash_at_any_point_leaves_the_snapshot_good_that_the_log_names(
 
 
 @pytest.mark.parametrize("harm", ["cut short", "changed", "missing"])
-def test_a_damaged_snapshot_is_found_at_start(tmp_path: Path, harm: str) -> None:
+def test_a_corrupt_snapshot_is_found_at_start(tmp_path: Path, harm: str) -> None:
     store, snapshots = LmdbStore(tmp_path), FileSnapshots(tmp_path / SNAPSHOTS)
     save(snapshots, OLD)
     store.perform([Write(1, HardState(2), restore=True, snapshot=OLD)])

@@ -32,7 +32,7 @@ def test_the_first_update_is_that_of_a_real_serf() -> None:
 
 
 def test_a_later_update_moves_along_the_line_and_changes_the_height() -> None:
-    """The formulas of gossip-wire section 14, worked through by hand for two points on one axis."""
+    """The formulas of gossip-wire section 14, worked through manually for two points on one axis."""
     client = CoordinateClient(random.Random(1))
     own = Coordinate((0.03, *(0.0,) * 7), 0.5, 0.001, 0.002)
     peer = Coordinate((0.01, *(0.0,) * 7), 0.25, 0.002, 0.003)

@@ -49,7 +49,7 @@ MANY_SERVICES: Final = 2048
 """Most services whose instances are watched one by one for a filter. With more services, a filter by name and tags applies to the union of
 the tags of each service, and a catalog applies all other conditions."""
 MANY_INSTANCES: Final = 5000
-"""Most instances that are watched for a filter. Their views take about 30 MB, and 0.6 s of processor time to load."""
+"""Most instances that are watched for a filter. Their views take about 30 MB, and 0.6 s of CPU time to load."""
 MANY_STALE_INSTANCES: Final = 35_000
 """The same for a stale read, which needs views to be served in an outage. About so many fit into the default room for views."""
 VIEW_ATTEMPTS: Final = 2
