@@ -26,7 +26,7 @@ import psutil
 import rows
 import uvloop
 from fleet_data import http
-from fleet_load import Connection, Listener, WrongAnswer
+from fleet_load import Connection, Listener, WrongResponse
 from rows import Row
 from timed_agent import Clock
 
@@ -141,7 +141,7 @@ class Instances:
         try:
             await self.put(number, f"check/pass/service:i{number}")
             self.acknowledged += 1
-        except (WrongAnswer, OSError) as error:
+        except (WrongResponse, OSError) as error:
             if not self.failed:
                 print(f"first failed heartbeat: {error}", file=sys.stderr)
             self.failed += 1

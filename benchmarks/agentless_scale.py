@@ -38,7 +38,7 @@ from agentless import (
     temporary_site,
 )
 from fleet_data import http
-from fleet_load import Connection, WrongAnswer
+from fleet_load import Connection, WrongResponse
 
 from rostra.agent.replica.reports import Reports
 from rostra.common.admission.directory import AdmissionDirectory
@@ -63,7 +63,7 @@ PER_SERVICE: Final = 50
 DEPLOYERS: Final = 600
 STOPPED: Final = 100
 BURST: Final = 200
-FAILURES: Final = (RostraError, WrongAnswer, OSError)
+FAILURES: Final = (RostraError, WrongResponse, OSError)
 
 
 class SimulatedReplica:

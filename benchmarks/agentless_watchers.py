@@ -13,7 +13,7 @@ import rows
 import uvloop
 from agentless import FIRST_ADDRESS, SERVICES, Cluster, Instances, Results, cpu_s, memory_kb, temporary_site
 from fleet_data import http
-from fleet_load import Answer, Connection, WrongAnswer
+from fleet_load import Connection, Response, WrongResponse
 
 from tests.process.harness.program import this_rostra
 
@@ -21,7 +21,7 @@ PER_SERVICE: Final = 5
 SETTLE_S: Final = 5.0
 
 
-async def watch(cluster: Cluster, number: int) -> asyncio.Future[Answer]:
+async def watch(cluster: Cluster, number: int) -> asyncio.Future[Response]:
     """Each service's watchers have their own address, because one address has too few ports."""
     listener, token, path = cluster.listeners[0], cluster.servers[0].site.token, f"/v1/health/service/app-{number % SERVICES}"
     source = (str(FIRST_ADDRESS + number % SERVICES), 0)
@@ -37,7 +37,7 @@ async def measure(cluster: Cluster, count: int) -> Results:
     try:
         for number in range(count):
             watches += [await watch(cluster, number)]
-    except (WrongAnswer, OSError) as error:
+    except (WrongResponse, OSError) as error:
         print(f"stopped: {str(error)[-200:]}")
     await asyncio.sleep(SETTLE_S)
     waiting = [each for each in watches if not each.done()]

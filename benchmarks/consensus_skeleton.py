@@ -63,7 +63,7 @@ class Leader:
                 self._arrived.clear()
                 waiting, self._waiting = self._waiting, []
                 self._batches += 1
-                self._decided.extend((self._batches, answer) for _, answer in waiting)
+                self._decided.extend((self._batches, response) for _, response in waiting)
                 batch = b"".join(data for data, _ in waiting)
                 sent = [asyncio.ensure_future(call.write(batch)) for call in self._calls]
                 await asyncio.sleep(0)
@@ -72,12 +72,12 @@ class Leader:
                 await asyncio.gather(*sent)
 
     async def exchange(self, requests: AsyncIterator[bytes], context: Any) -> None:
-        answers: set[asyncio.Future[None]] = set()
+        responses: set[asyncio.Future[None]] = set()
 
         def answer(size: int) -> None:
             writing = asyncio.ensure_future(context.write(bytes(size // SIZE)))
-            answers.add(writing)
-            writing.add_done_callback(answers.discard)
+            responses.add(writing)
+            writing.add_done_callback(responses.discard)
 
         async for data in requests:
             self._waiting.append((data, partial(answer, len(data))))

@@ -66,7 +66,7 @@ async def prepare(side: Side) -> None:
     """Creates a session for each 100 keys, passes each TTL check, uses each token, and measures the rest."""
     fleet, traffic = side.fleet, side.traffic()
     creations = (traffic.create_session() for _ in range(data.KEYS // 100))
-    await send_all(fleet.listener(), creations, CONNECTIONS, lambda answer: side.sessions.append(json.loads(answer.body)["ID"]))
+    await send_all(fleet.listener(), creations, CONNECTIONS, lambda response: side.sessions.append(json.loads(response.body)["ID"]))
     passes = (traffic.http("PUT", f"/v1/agent/check/pass/service:local-{number}") for number in range(data.TTL_CHECKS))
     await send_all(fleet.listener(), passes, CONNECTIONS)  # after a restart, Consul's client has only such checks as passing
     if fleet.access:  # the agents of a fleet have seen its tokens before
@@ -120,7 +120,7 @@ def turns(count: int, rounds: int = ROUNDS) -> Iterator[tuple[int, int]]:
 @asynccontextmanager
 async def watchers(side: Side, listener: Listener) -> AsyncIterator[None]:
     """The blocking queries of the mix. At the end, a change of each watched name answers them. Closing their connections is not enough:
-    Consul keeps such queries for minutes, and the writes of later rows would pay for their answers."""
+    Consul keeps such queries for minutes, and the writes of later rows would pay for their responses."""
     traffic, starting, ending = side.traffic(), asyncio.Semaphore(CONNECTIONS), asyncio.Event()
     services, keys = watched()
     async with asyncio.TaskGroup() as group:
@@ -130,7 +130,7 @@ async def watchers(side: Side, listener: Listener) -> AsyncIterator[None]:
                 after = partial(lambda read, number, token, index: read(number, f"?index={index}", token), read, number, token)
                 await starting.acquire()
                 group.create_task(watch(listener, after, starting.release, ending))
-        for _ in range(CONNECTIONS):  # until the last ones have their first answer
+        for _ in range(CONNECTIONS):  # until the last ones have their first response
             await starting.acquire()
         yield
         ending.set()

@@ -33,7 +33,7 @@ def first_answer_ms(fleets: Sequence[Fleet]) -> Samples:
     for _ in range(STARTS + 1):
         for fleet, own in zip(fleets, samples, strict=True):
             with fleet.start_agent(NUMBER) as agent:
-                wait_for_answer(agent)
+                wait_for_response(agent)
                 own.append(processor_s(agent) * 1000)
     return [own[1:] for own in samples]
 
@@ -53,7 +53,7 @@ class Clients:
         if not self._agents:
             self._agents = [self._stack.enter_context(fleet.start_agent(NUMBER + 1)) for fleet in self._fleets]
             for agent in self._agents:
-                wait_for_answer(agent)
+                wait_for_response(agent)
             self._settled_at = time.monotonic() + self._rest_s
 
     def running(self) -> list[Agent]:
@@ -102,7 +102,7 @@ def _run_ms(command: Sequence[str], environment: Mapping[str, str], expected: st
     return took_s * 1000
 
 
-def wait_for_answer(agent: Agent) -> None:
+def wait_for_response(agent: Agent) -> None:
     """Tries often while the port is closed, which costs the agent nothing, and seldom once it refuses requests."""
     end, headers = time.monotonic() + LIMIT_S, {"X-Consul-Token": agent.token} if agent.token else {}
     while time.monotonic() < end and agent.process.poll() is None:

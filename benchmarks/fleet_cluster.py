@@ -44,7 +44,7 @@ class Fleet:
     tls: ssl.SSLContext
     access: bool
     start_agent: Callable[[int], AbstractContextManager[Agent]]
-    """Runs the agent with a number; from 4 on, a further client. It does not wait for an answer."""
+    """Runs the agent with a number; from 4 on, a further client. It does not wait for a response."""
     restart_client: Callable[[Mapping[str, object]], None]
     """Replaces the client by a new process that has these further settings, and waits until it serves."""
     client_settings: dict[str, object] = field(default_factory=dict)

@@ -13,7 +13,7 @@ from typing import Final
 
 from fleet import CONNECTIONS, ROUNDS, WARM_AFTER, Side, keep_at_leader, turns
 from fleet_agent import Samples
-from fleet_load import Connection, Request, Sender, WrongAnswer, senders
+from fleet_load import Connection, Request, Sender, WrongResponse, senders
 
 from tests.support.consul import Agent
 
@@ -109,16 +109,16 @@ async def failure_to_dns_ms(sides: Sequence[Side], others: Sequence[Agent]) -> S
 
 async def _until_dns(asker: Sender, service: str, *, is_listed: bool) -> None:
     while True:
-        answer = await asker.resolver.exchange(f"{service}.service.consul")
-        if answer[3] & 15 not in (0, NO_SUCH_NAME):
-            raise WrongAnswer(f"{service}: {answer.hex()}")
-        if any(answer[6:8]) == is_listed:  # the number of records
+        response = await asker.resolver.exchange(f"{service}.service.consul")
+        if response[3] & 15 not in (0, NO_SUCH_NAME):
+            raise WrongResponse(f"{service}: {response.hex()}")
+        if any(response[6:8]) == is_listed:  # the number of records
             return
         await asyncio.sleep(POLL_S)
 
 
 async def one_change(sides: Sequence[Side], query: str) -> list[Samples]:
-    """Blocking queries of one service at the client agent. Returns the CPU time of a change, and the time until the last answer."""
+    """Blocking queries of one service at the client agent. Returns the CPU time of a change, and the time until the last response."""
     costs: Samples = [[] for _ in sides]
     waits: Samples = [[] for _ in sides]
     async with AsyncExitStack() as stack:
@@ -143,10 +143,10 @@ async def _wake(side: Side, connections: Sequence[Connection], query: str) -> tu
 
     async def watch(connection: Connection, index: int) -> None:
         while True:
-            answer = await connection.ask(traffic.health(WATCHED, f"?{query}index={index}", token=0))
-            if f'"Output":"{output}"'.encode() in answer.body:
+            response = await connection.ask(traffic.health(WATCHED, f"?{query}index={index}", token=0))
+            if f'"Output":"{output}"'.encode() in response.body:
                 return
-            index = answer.log_index
+            index = response.log_index
 
     async with senders(side.fleet.listener(), 1) as (writer,):
         index = (await writer.kept.ask(traffic.health(WATCHED, f"?{query}index=0", token=0))).log_index

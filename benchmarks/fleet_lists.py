@@ -1,7 +1,7 @@
 """The CPU time of the first read of a large list, at a server and through a client.
 
 rostra remembers which lists a process was asked for, and answers later reads from a view. So each of its samples asks another process:
-each of the three servers, or each of three new clients. Consul makes every answer anew, and is asked where that costs it least: at the
+each of the three servers, or each of three new clients. Consul makes every response anew, and is asked where that costs it least: at the
 leader, or at the client that uses the leader.
 """
 
@@ -15,18 +15,18 @@ from typing import Final, NamedTuple
 
 import fleet_data as data
 from fleet import SERVERS, Side, keep_at_leader, turns
-from fleet_agent import NUMBER, Samples, wait_for_answer
+from fleet_agent import NUMBER, Samples, wait_for_response
 from fleet_cluster import processor_s
-from fleet_load import WrongAnswer, senders
+from fleet_load import WrongResponse, senders
 
 from tests.support.consul import Agent
 
 AFTER_S: Final = 0.05
-"""Work that follows an answer within this time is counted too."""
+"""Work that follows a response within this time is counted too."""
 
 
 class ListRead(NamedTuple):
-    """The answer must have ``text`` ``at_least`` so many times."""
+    """The response must have ``text`` ``at_least`` so many times."""
 
     target: str
     text: bytes
@@ -70,7 +70,7 @@ class FirstLists:
         if not self._new_clients:
             self._new_clients = [self._stack.enter_context(side.fleet.start_agent(NUMBER + 2 + each)) for each in range(SERVERS)]
             for agent in self._new_clients:
-                await asyncio.to_thread(wait_for_answer, agent)
+                await asyncio.to_thread(wait_for_response, agent)
         return self._new_clients
 
     async def _compare(self, reads: Sequence[ListRead], asked: Sequence[Sequence[Agent]]) -> Samples:
@@ -95,10 +95,10 @@ async def _cost_ms(side: Side, asked: Agent, reads: Sequence[ListRead]) -> float
     async with senders(fleet.listener_at(asked.host), 1) as (sender,):
         await sender.ask(data.http("GET", "/v1/status/leader", token=asked.token))
         began, used_s = time.monotonic(), sum(map(processor_s, counted))
-        answers = [await sender.kept.ask(data.http("GET", read.target, token=asked.token)) for read in reads]
+        responses = [await sender.kept.ask(data.http("GET", read.target, token=asked.token)) for read in reads]
         await asyncio.sleep(AFTER_S)
         took_s, used_s = time.monotonic() - began, sum(map(processor_s, counted)) - used_s
-    for read, answer in zip(reads, answers, strict=True):
-        if (count := answer.body.count(read.text)) < read.at_least:
-            raise WrongAnswer(f"{read.target} at {asked.host}: {count} items instead of {read.at_least}")
+    for read, response in zip(reads, responses, strict=True):
+        if (count := response.body.count(read.text)) < read.at_least:
+            raise WrongResponse(f"{read.target} at {asked.host}: {count} items instead of {read.at_least}")
     return (used_s - side.rest * took_s) * 1000

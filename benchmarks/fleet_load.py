@@ -1,4 +1,4 @@
-"""Requests on a number of connections, each sent when the one before is answered. Every answer is checked."""
+"""Requests on a number of connections, each sent when the one before is answered. Every response is checked."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ STORE_ATTEMPTS: Final = 5
 
 
 class Http(NamedTuple):
-    """A request, and texts that the body of its answer must contain. ``alone``: on a new connection. ``secure``: that one with TLS."""
+    """A request, and texts that the body of its response must contain. ``alone``: on a new connection. ``secure``: that one with TLS."""
 
     data: bytes
     expected: tuple[bytes, ...] = ()
@@ -27,7 +27,7 @@ class Http(NamedTuple):
 
 
 class Dns(NamedTuple):
-    """A question for the addresses of a name. The answer must have one of ``addresses``."""
+    """A question for the addresses of a name. The response must have one of ``addresses``."""
 
     name: str
     addresses: frozenset[bytes]
@@ -47,21 +47,21 @@ class Listener:
     tls: ssl.SSLContext
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     status: int
     log_index: int
     body: bytes
 
 
-class WrongAnswer(Exception):
-    """It ends the benchmark: a figure for wrong answers means nothing."""
+class WrongResponse(Exception):
+    """It ends the benchmark: a figure for wrong responses means nothing."""
 
 
 class Connection(asyncio.Protocol):
     """One HTTP connection with at most one open request."""
 
     transport: asyncio.Transport
-    _answer: asyncio.Future[Answer] | None = None
+    _response: asyncio.Future[Response] | None = None
 
     def __init__(self) -> None:
         self._parser = httptools.HttpResponseParser(self)
@@ -74,24 +74,24 @@ class Connection(asyncio.Protocol):
         port, tls = (listener.https, listener.tls) if secure else (listener.http, None)
         return (await asyncio.get_running_loop().create_connection(Connection, listener.host, port, ssl=tls))[1]
 
-    def exchange(self, request: Http) -> asyncio.Future[Answer]:
+    def exchange(self, request: Http) -> asyncio.Future[Response]:
         """Returns the response, unchecked."""
-        self._answer = asyncio.get_running_loop().create_future()
+        self._response = asyncio.get_running_loop().create_future()
         self.transport.write(request.data)
-        return self._answer
+        return self._response
 
-    async def ask(self, request: Http) -> Answer:
-        answer = await self.exchange(request)
-        if answer.status != 200 or not all(text in answer.body for text in request.expected):
-            raise WrongAnswer(f"{request.data[:200]!r}: {answer.status} {answer.body[:300]!r}, expected {request.expected}")
-        return answer
+    async def ask(self, request: Http) -> Response:
+        response = await self.exchange(request)
+        if response.status != 200 or not all(text in response.body for text in request.expected):
+            raise WrongResponse(f"{request.data[:200]!r}: {response.status} {response.body[:300]!r}, expected {request.expected}")
+        return response
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport  # type: ignore[assignment]
 
     def connection_lost(self, error: Exception | None) -> None:
-        if self._answer is not None and not self._answer.done():
-            self._answer.set_exception(WrongAnswer(f"the connection was closed: {error}"))
+        if self._response is not None and not self._response.done():
+            self._response.set_exception(WrongResponse(f"the connection was closed: {error}"))
 
     def data_received(self, data: bytes) -> None:
         self._parser.feed_data(data)
@@ -109,15 +109,15 @@ class Connection(asyncio.Protocol):
         body, self._parts = b"".join(self._parts), []
         if self._is_compressed:
             body, self._is_compressed = gzip.decompress(body), False
-        if self._answer is not None and not self._answer.done():
-            self._answer.set_result(Answer(self._parser.get_status_code(), self._index, body))
+        if self._response is not None and not self._response.done():
+            self._response.set_result(Response(self._parser.get_status_code(), self._index, body))
 
 
 class Resolver(asyncio.DatagramProtocol):
     """One UDP socket with at most one open question."""
 
     transport: asyncio.DatagramTransport
-    _answer: asyncio.Future[bytes] | None = None
+    _response: asyncio.Future[bytes] | None = None
     _number = 0
 
     @staticmethod
@@ -128,24 +128,24 @@ class Resolver(asyncio.DatagramProtocol):
         return resolver
 
     async def exchange(self, name: str) -> bytes:
-        """Returns the answer to a question for the addresses of the name, unchecked."""
+        """Returns the response to a question for the addresses of the name, unchecked."""
         self._number = (self._number + 1) % 65536
         labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
-        self._answer = asyncio.get_running_loop().create_future()
+        self._response = asyncio.get_running_loop().create_future()
         self.transport.sendto(struct.pack("!6H", self._number, 0x0100, 1, 0, 0, 0) + labels + b"\0\0\1\0\1")
         async with asyncio.timeout(DNS_RETRY_S):
-            return await self._answer
+            return await self._response
 
     async def ask(self, question: Dns) -> None:
-        answer, length = await self.exchange(question.name), len(question.name) + 1
+        response, length = await self.exchange(question.name), len(question.name) + 1
         first = 12 + length + 5  # the first record; its name is a pointer, or is written out
-        at = first + (2 if answer[first : first + 1] >= b"\xc0" else length + 1) + 10
-        if answer[3] & 15 or answer[at : at + 4] not in question.addresses:
-            raise WrongAnswer(f"{question.name}: {answer.hex()}")
+        at = first + (2 if response[first : first + 1] >= b"\xc0" else length + 1) + 10
+        if response[3] & 15 or response[at : at + 4] not in question.addresses:
+            raise WrongResponse(f"{question.name}: {response.hex()}")
 
     def datagram_received(self, data: bytes, _: object) -> None:
-        if self._answer is not None and not self._answer.done() and int.from_bytes(data[:2]) == self._number:
-            self._answer.set_result(data)
+        if self._response is not None and not self._response.done() and int.from_bytes(data[:2]) == self._number:
+            self._response.set_result(data)
 
 
 @dataclass(frozen=True)
@@ -156,7 +156,7 @@ class Sender:
     kept: Connection
     resolver: Resolver
 
-    async def ask(self, request: Request) -> Answer | None:
+    async def ask(self, request: Request) -> Response | None:
         """Returns None for a DNS question."""
         if isinstance(request, Dns):
             await self.resolver.ask(request)
@@ -169,14 +169,14 @@ class Sender:
         finally:
             connection.transport.close()
 
-    async def send(self, requests: Iterator[Request], answered: Callable[[Answer], None] | None = None) -> int:
+    async def send(self, requests: Iterator[Request], answered: Callable[[Response], None] | None = None) -> int:
         """Returns how many were answered."""
         count = 0
         for request in requests:
             count += 1
-            answer = await self.ask(request)
-            if answered is not None and answer is not None:
-                answered(answer)
+            response = await self.ask(request)
+            if answered is not None and response is not None:
+                answered(response)
         return count
 
 
@@ -192,7 +192,7 @@ async def senders(listener: Listener, count: int) -> AsyncIterator[list[Sender]]
 
 
 async def send_all(
-    listener: Listener, requests: Iterator[Request], connections: int, answered: Callable[[Answer], None] | None = None
+    listener: Listener, requests: Iterator[Request], connections: int, answered: Callable[[Response], None] | None = None
 ) -> int:
     """Returns how many were answered."""
 
@@ -213,7 +213,7 @@ async def store_all(listener: Listener, requests: Iterator[Http], connections: i
                 try:
                     await connection.ask(request)
                     break
-                except WrongAnswer:
+                except WrongResponse:
                     if not attempts_left:
                         raise
                     connection.transport.close()
@@ -225,7 +225,7 @@ async def store_all(listener: Listener, requests: Iterator[Http], connections: i
 
 
 async def watch(listener: Listener, request_after: Callable[[int], Http], parked: Callable[[], None], ending: asyncio.Event) -> None:
-    """Repeats a blocking query with the index of the last answer. Returns at the first answer after ``ending`` is set."""
+    """Repeats a blocking query with the index of the last response. Returns at the first response after ``ending`` is set."""
     connection = await Connection.open(listener)
     try:
         index = (await connection.ask(request_after(0))).log_index

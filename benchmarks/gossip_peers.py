@@ -138,9 +138,9 @@ class Peers:
         """A push-pull of the first peer with the member: what the member said."""
         with socket.create_connection(self._to, STREAM_TIMEOUT_S, (self.addresses[0].host, 0)) as stream:
             stream.sendall(self._sealed(self._state(join=join), dialled=True))
-            answer = _receive(stream, StreamDecoder(self._envelope, dialled=False))
-        assert isinstance(answer, PushPull), answer
-        return [decode_row(row) for row in answer.rows]
+            response = _receive(stream, StreamDecoder(self._envelope, dialled=False))
+        assert isinstance(response, PushPull), response
+        return [decode_row(row) for row in response.rows]
 
     def _probe(self, when: float) -> None:
         """Each of n members probes this one every n intervals."""

@@ -38,7 +38,7 @@ SETTLING_S = 5.0
 def expected_packets_s(loss: float) -> float:
     """Packets per member and second at rest: ping and ack (SWIM section 3.3), and where one is lost, indirect pings with ack or nack."""
     arrives = 1 - loss
-    one_helper = 1 + arrives * (1 + arrives + 1)  # the request, the ping, its ack, the answer
+    one_helper = 1 + arrives * (1 + arrives + 1)  # the request, the ping, its ack, the response
     return (1 + arrives + (1 - arrives**2) * LAN.indirect_checks * one_helper) / LAN.probe_interval_s
 
 

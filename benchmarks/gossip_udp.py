@@ -268,9 +268,12 @@ def measure_lag(rows: int, seed: int) -> None:
                 else:
                     peers.introduce()
                     eventually(lambda: int(ask(started, reset=False)["waiting"]) == 0, 60, "merged")
-                answer = ask(started)
-                spent = answer["cpu_ms"] - asked["cpu_ms"]
-                print(f"| {name}, {again} | {answer['callback_ms']:.1f} | {answer['lag_ms']:.1f} | {spent:.0f} | {answer['members']:.0f} |")
+                response = ask(started)
+                spent = response["cpu_ms"] - asked["cpu_ms"]
+                print(
+                    f"| {name}, {again} | {response['callback_ms']:.1f} | {response['lag_ms']:.1f} | {spent:.0f} "
+                    f"| {response['members']:.0f} |"
+                )
             peers.stop()
 
 
@@ -279,8 +282,8 @@ def ask(process: subprocess.Popen[str], *, reset: bool = True) -> dict[str, floa
     assert process.stdout is not None
     process.stdin.write("reset\n" if reset else "look\n")
     process.stdin.flush()
-    answer: dict[str, float] = json.loads(process.stdout.readline())
-    return answer
+    response: dict[str, float] = json.loads(process.stdout.readline())
+    return response
 
 
 async def be_member(port: int, key: bytes) -> None:
@@ -312,8 +315,13 @@ async def be_member(port: int, key: bytes) -> None:
         tasks.create_task(measure(), name="lag")
         while line := await reader.readline():
             numbers = pool._core.stats()
-            answer = {**worst, "cpu_ms": time.process_time() * 1e3, "members": numbers["members"], "waiting": numbers["queued_push_pulls"]}
-            print(json.dumps(answer), flush=True)
+            response = {
+                **worst,
+                "cpu_ms": time.process_time() * 1e3,
+                "members": numbers["members"],
+                "waiting": numbers["queued_push_pulls"],
+            }
+            print(json.dumps(response), flush=True)
             if line == b"reset\n":
                 worst = dict.fromkeys(worst, 0.0)
 

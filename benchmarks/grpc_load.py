@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 import grpc
 from fleet import CONNECTIONS, PAUSE_S, ROUNDS, turns
 from fleet_agent import Samples
-from fleet_load import WrongAnswer
+from fleet_load import WrongResponse
 from google.protobuf.message import Message
 
 IDLE_WINDOW_S: Final = 0.25
@@ -92,7 +92,7 @@ def shrink() -> None:
 
 def expect(is_correct: object, response: object) -> None:
     if not is_correct:
-        raise WrongAnswer(f"unexpected response: {str(response)[:300]}")
+        raise WrongResponse(f"unexpected response: {str(response)[:300]}")
 
 
 def metadata(token: str, key: str = "x-consul-token") -> Metadata:
@@ -183,7 +183,7 @@ async def watching(
                 pending.discard(number)
                 if not pending:
                     delivered.set()
-        raise WrongAnswer("a watch ended early")
+        raise WrongResponse("a watch ended early")
 
     async def change() -> None:
         nonlocal marker

@@ -64,10 +64,10 @@ class Agent:
         """The JSON of one answer. Raises OSError and ValueError."""
         with contextlib.closing(self.connect()) as connection:
             connection.request("GET", target)
-            answer = connection.getresponse()
-            body = answer.read()
-        if answer.status != 200:
-            raise ValueError(f"{target}: {answer.status} {body!r}")
+            response = connection.getresponse()
+            body = response.read()
+        if response.status != 200:
+            raise ValueError(f"{target}: {response.status} {body!r}")
         return json.loads(body)
 
 
@@ -98,7 +98,7 @@ NO_CONNECTION_LIMIT = "limits { http_max_conns_per_client = 12000 }"
 def put(connection: http.client.HTTPConnection, target: str, body: object) -> None:
     """A write; anything but 200 ends the benchmark."""
     connection.request("PUT", target, json.dumps(body))
-    answer = connection.getresponse()
-    text = answer.read()
-    if answer.status != 200:
-        raise SystemExit(f"{target}: {answer.status} {text!r}")
+    response = connection.getresponse()
+    text = response.read()
+    if response.status != 200:
+        raise SystemExit(f"{target}: {response.status} {text!r}")

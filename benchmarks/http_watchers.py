@@ -1,4 +1,4 @@
-"""Thousands of blocking queries for one service or one key, woken by one change: until the last has its answer, and what each costs in
+"""Thousands of blocking queries for one service or one key, woken by one change: until the last has its response, and what each costs in
 memory.
 
 Beside Consul, in turn. The watchers are a process of their own, which only counts answers; its own part in the time is the same for both.
@@ -22,7 +22,7 @@ import uvloop
 from http_agents import Agent, Program, dev_agent, programs, put
 from rows import Row
 
-ANSWER_LIMIT_S = 60.0
+RESPONSE_LIMIT_S = 60.0
 OPEN_AT_ONCE = 200
 SETTLE_S = 2.0
 """Between the last watcher and the change: what parked them is done."""
@@ -46,7 +46,7 @@ class Sample:
 
 
 class Watcher(asyncio.Protocol):
-    """One parked query. ``answered_at`` is when the first byte of its answer came."""
+    """One parked query. ``answered_at`` is when the first byte of its response came."""
 
     def __init__(self, request: bytes, answered: asyncio.Event, waiting: set[Watcher]) -> None:
         self._request = request
@@ -80,9 +80,9 @@ WATCHED = {
 def index_of(agent: Agent, target: str) -> int:
     with contextlib.closing(agent.connect()) as connection:
         connection.request("GET", target)
-        answer = connection.getresponse()
-        answer.read()
-        return int(answer.headers["X-Consul-Index"])
+        response = connection.getresponse()
+        response.read()
+        return int(response.headers["X-Consul-Index"])
 
 
 def memory(agent: Agent) -> float:
@@ -111,7 +111,7 @@ async def one_round(agent: Agent, watched: Watched, count: int) -> Sample:
         each = (memory(agent) - before) / count
         changed_at = time.perf_counter()
         await asyncio.to_thread(put, connection, *watched.change(81))
-        async with asyncio.timeout(ANSWER_LIMIT_S):
+        async with asyncio.timeout(RESPONSE_LIMIT_S):
             await answered.wait()
         delays = [(watcher.answered_at - changed_at) * 1000 for watcher in watchers]
         for transport in transports:

@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 import grpc
 from fleet_data import http
-from fleet_load import Dns, Http, Request, WrongAnswer, send_all
+from fleet_load import Dns, Http, Request, WrongResponse, send_all
 from large_catalog import DIRECTORIES, TEAMS, WIDE, Size, addresses_of, key_name, node_name, service_name
 from large_grpc import GrpcList, grpc_lists
 from large_server import Server
@@ -23,14 +23,14 @@ LIST_S: Final = 180.0
 SMALL_S: Final = 10.0
 """A list or a small request that takes longer has failed."""
 PAUSE_S: Final = 0.05
-"""Between an answer and the next small request of the same kind to the same server."""
-FAILURES: Final = (WrongAnswer, OSError, grpc.RpcError)
+"""Between a response and the next small request of the same kind to the same server."""
+FAILURES: Final = (WrongResponse, OSError, grpc.RpcError)
 
 Draw = Callable[[Size, random.Random], Request]
 
 
 class List(NamedTuple):
-    """The answer must have ``text`` ``at_least`` so many times. ``compared``: it is long, and Consul 1.8 gives the same one."""
+    """The response must have ``text`` ``at_least`` so many times. ``compared``: it is long, and Consul 1.8 gives the same one."""
 
     target: str
     text: bytes = b""
@@ -38,8 +38,8 @@ class List(NamedTuple):
     compared: bool = False
 
     async def items(self, server: Server) -> int:
-        answer = await server.ask(http("GET", quote(self.target, safe="/?&=:"), token=""))
-        return answer.body.count(self.text)
+        response = await server.ask(http("GET", quote(self.target, safe="/?&=:"), token=""))
+        return response.body.count(self.text)
 
 
 def lists(size: Size) -> list[List | GrpcList]:
@@ -85,10 +85,10 @@ def lists(size: Size) -> list[List | GrpcList]:
 
 
 async def is_answered(server: Server, wanted: List | GrpcList) -> bool:
-    """Reads the list, and prints why its answer is wrong."""
+    """Reads the list, and prints why its response is wrong."""
     try:
         if (count := await asyncio.wait_for(wanted.items(server), LIST_S)) < wanted.at_least:
-            raise WrongAnswer(f"{count} items instead of {wanted.at_least}")
+            raise WrongResponse(f"{count} items instead of {wanted.at_least}")
     except FAILURES as error:
         print(f"{server.name} did not answer {wanted.target}: {error!r}", flush=True)
         return False

@@ -16,7 +16,7 @@ from typing import Final
 import psutil
 from fleet_cluster import HTTPS, PORTS, processor_s
 from fleet_data import http
-from fleet_load import Answer, Connection, Http, Listener
+from fleet_load import Connection, Http, Listener, Response
 from http_agents import Program
 from large_catalog import key_name
 from timed_agent import Clock
@@ -83,7 +83,7 @@ class Server:
         return self._agent is not None and self._agent.process.poll() is None
 
     def start(self, *more: str, join: Server | None = None, backup_every_s: int = 0) -> None:
-        """Kills the server if it runs, and starts it: alone, or in the cluster of ``join``. It does not wait for an answer."""
+        """Kills the server if it runs, and starts it: alone, or in the cluster of ``join``. It does not wait for a response."""
         self.stop()
         shutil.rmtree(self._directory, ignore_errors=True)
         if self._filled.exists():
@@ -99,7 +99,7 @@ class Server:
         self._running.close()
 
     def wait_for(self, target: str) -> None:
-        """Waits until the answer is not empty."""
+        """Waits until the response is not empty."""
         eventually(lambda: not self.is_running or self.agent.get(target), START_S, f"{self._node} answers {target}")
         if not self.is_running:
             raise RuntimeError(f"{self._node} has exited; is the address {self.listener.host} in use?")
@@ -121,7 +121,7 @@ class Server:
         shutil.rmtree(self._filled, ignore_errors=True)
         self._directory.rename(self._filled)
 
-    async def ask(self, request: Http) -> Answer:
+    async def ask(self, request: Http) -> Response:
         """Sends the request on a new connection."""
         connection = await Connection.open(self.listener)
         try:

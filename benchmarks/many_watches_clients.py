@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 import fleet_data as data
 import uvloop
-from fleet_load import Connection, Dns, Listener, Request, WrongAnswer, send_all
+from fleet_load import Connection, Dns, Listener, Request, WrongResponse, send_all
 from grpc import aio
 
 from rostra.common.model.identity import Identity
@@ -64,7 +64,7 @@ def keep_reading(listener: Listener, pipe: Pipe) -> None:
         while True:
             try:
                 await send_all(listener, paced(kind), 1)
-            except (WrongAnswer, OSError) as error:
+            except (WrongResponse, OSError) as error:
                 reads.errors[f"{kind}: {type(error).__name__} {_reason(error)}"] += 1
             await asyncio.sleep(PAUSE_S)
 
@@ -102,8 +102,8 @@ class Watchers:
         self.seen[number] = 0
         while not connection.transport.is_closing():
             try:
-                answer = await connection.ask(data.http("GET", f"/v1/kv/{data.key(number)}?raw&index={index}&wait=10m"))
-            except WrongAnswer as error:
+                response = await connection.ask(data.http("GET", f"/v1/kv/{data.key(number)}?raw&index={index}&wait=10m"))
+            except WrongResponse as error:
                 status = _reason(error)
                 if status.startswith("404"):
                     self.seen[number] = GONE
@@ -111,7 +111,7 @@ class Watchers:
                 self.errors[status] += 1
                 await asyncio.sleep(1.0)
             else:
-                index, self.seen[number] = answer.log_index, _version(answer.body)
+                index, self.seen[number] = response.log_index, _version(response.body)
 
     async def over_grpc(self, channel: aio.Channel, numbers: Sequence[int]) -> None:
         """Watches keys on one stream. It ends with its server; the next one resumes."""

@@ -1,4 +1,4 @@
-"""One node at rest, beside Consul: time to the first answer, memory, CPU, and how long ``members`` takes.
+"""One node at rest, beside Consul: time to the first response, memory, CPU, and how long ``members`` takes.
 
 Every sample is printed, then a table of medians with ratios (rostra / Consul). Rounds alternate between the two, so that a slow
 moment of the machine falls on both. Everything listens on 127.0.0.1, on ports found free.
@@ -72,7 +72,7 @@ def answered(url: str) -> bool:
 
 @contextmanager
 def agent(commands: Sequence[Sequence[str]], http_port: int) -> Iterator[Running]:
-    """Starts the commands, waits for the first answer of ``/v1/catalog/nodes``, and ends them."""
+    """Starts the commands, waits for the first response of ``/v1/catalog/nodes``, and ends them."""
     url = f"http://127.0.0.1:{http_port}/v1/catalog/nodes"
     begin = time.perf_counter()
     started = [subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for command in commands]

@@ -31,7 +31,7 @@ import machine
 import uvloop
 from fleet_cluster import Fleet, agent_settings, running_fleet
 from fleet_data import http
-from fleet_load import Connection, Http, Listener, WrongAnswer
+from fleet_load import Connection, Http, Listener, WrongResponse
 from http_agents import programs
 
 from rostra.errors import OVERLOADED
@@ -78,19 +78,19 @@ class Client:
             async with asyncio.timeout(PATIENCE_S):
                 while connection is None or connection.transport.is_closing():
                     connection = self._idle.pop() if self._idle else await Connection.open(self._listener)
-                answer = await connection.exchange(request)
-        except (OSError, WrongAnswer) as error:
+                response = await connection.exchange(request)
+        except (OSError, WrongResponse) as error:
             outcome = repr(error)
             if connection is not None:
                 connection.transport.abort()
         else:
             self._idle.append(connection)
-            if answer.status == 200:
+            if response.status == 200:
                 outcome = DONE
-            elif answer.status in (429, 503) or OVERLOADED.encode() in answer.body:
+            elif response.status in (429, 503) or OVERLOADED.encode() in response.body:
                 outcome = REFUSED
             else:
-                outcome = f"{answer.status} {answer.body[:120]!r}"
+                outcome = f"{response.status} {response.body[:120]!r}"
         self._open -= 1
         now = time.monotonic()
         return Result(outcome, now - due, now)

@@ -74,18 +74,18 @@ class Cluster:
 
     def _answers(self, own: Machine, role: str) -> bool:
         if role == "gateway":
-            answer = own.api.get("/v1/catalog/nodes")
-            return answer.is_success and self._server.host in answer.text
+            response = own.api.get("/v1/catalog/nodes")
+            return response.is_success and self._server.host in response.text
         question = dns.message.make_query(f"{SERVER}.node.consul", "A")
         return bool(dns.query.tcp(question, own.host, LIMIT_S, self._site.ports.dns).answer)  # a closed port of UDP costs a timeout
 
 
-def _wait_for(answers: Callable[[], bool], running: Running) -> None:
+def _wait_for(responses: Callable[[], bool], running: Running) -> None:
     """Asks often while the port is closed, which costs the process nothing, and less often once it refuses."""
     end = time.monotonic() + LIMIT_S
     while running.is_running and time.monotonic() < end:
         with suppress(ConnectionError, httpx.ConnectError):
-            if answers():
+            if responses():
                 return
             time.sleep(3 * LOOK_S)
         time.sleep(LOOK_S)

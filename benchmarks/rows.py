@@ -57,12 +57,12 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_reached(self) -> bool | None:
         """None where nothing was asked for, or there is nobody to compare with."""
-        answers = [
+        responses = [
             reached >= asked if self.more_is_better else reached <= asked
             for reached, asked in ((self.ratio, self.wanted), (self.value, self.limit))
             if asked is not None and reached is not None
         ]
-        return all(answers) if answers else None
+        return all(responses) if responses else None
 
 
 def cost_row(name: str, unit: str, ours: Sequence[float], peers: Sequence[float] = (), *, turn_ms: float | None = None) -> Row:

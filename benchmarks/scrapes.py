@@ -64,10 +64,10 @@ def use(connection: HTTPConnection, services: int) -> None:
 
 def get(connection: HTTPConnection, target: str) -> bytes:
     connection.request("GET", target)
-    answer = connection.getresponse()
-    if answer.status != 200:
-        raise SystemExit(f"{target}: {answer.status}")
-    return answer.read()
+    response = connection.getresponse()
+    if response.status != 200:
+        raise SystemExit(f"{target}: {response.status}")
+    return response.read()
 
 
 def processor_ms(agent: Agent) -> float:

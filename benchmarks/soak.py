@@ -54,7 +54,7 @@ VIRTUAL_NODES: Final = 40
 """For each name."""
 ADDRESSES: Final = map(str, IPv4Network("127.64.0.0/10").hosts())
 MEMBER_S: Final = 120.0
-ANSWER_S: Final = 30.0
+RESPONSE_S: Final = 30.0
 GIVE_UP_S: Final = 300.0
 """A request that fails for this long ends the run."""
 LINES: Final = 60
@@ -91,7 +91,7 @@ def is_flat(samples: Sequence[Usage]) -> bool:
     return all(grown <= most for grown, most in zip(growth(samples), MAX_GROWTH, strict=True))
 
 
-class Answer:
+class Response:
     """Collects one HTTP answer."""
 
     def __init__(self) -> None:
@@ -116,11 +116,11 @@ class Caller:
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
     async def ask(self, request: str, body: object = None, token: str = MANAGEMENT) -> Any:
-        """The JSON of the answer to ``METHOD path``. A callable ``body`` is called for each attempt. A repeated removal may fail."""
+        """The JSON of the response to ``METHOD path``. A callable ``body`` is called for each attempt. A repeated removal may fail."""
         give_up_at, is_repeated = time.monotonic() + GIVE_UP_S, False
         while True:
             try:
-                async with asyncio.timeout(ANSWER_S):
+                async with asyncio.timeout(RESPONSE_S):
                     status, text = await self._exchange(request, body() if callable(body) else body, token)
                 if status == 200:
                     return json.loads(text or b"null")
@@ -151,22 +151,22 @@ class Caller:
             self._streams = None
 
     async def _exchange(self, request: str, body: object, token: str) -> tuple[int, bytes]:
-        reader, answer = await self.send(request, body, token), Answer()
-        while not answer.is_complete:
+        reader, response = await self.send(request, body, token), Response()
+        while not response.is_complete:
             if not (data := await reader.read(1 << 16)):
                 raise ConnectionResetError("the agent has closed the connection")
-            answer.parser.feed_data(data)
-        return answer.parser.get_status_code(), answer.body
+            response.parser.feed_data(data)
+        return response.parser.get_status_code(), response.body
 
 
 async def resolve(agent: Agent, name: str, failures: Counter[str]) -> None:
-    """Asks for the SRV records of a name. Any answer will do, and a lost one is only counted."""
+    """Asks for the SRV records of a name. Any response will do, and a lost one is only counted."""
     labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
     with socket.socket(type=socket.SOCK_DGRAM) as listener:
         listener.setblocking(False)
         try:
             listener.sendto(struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!B2H", 0, 33, 1), (agent.host, agent.ports.dns))
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 await asyncio.get_running_loop().sock_recv(listener, 4096)
         except OSError:
             failures["DNS"] += 1
@@ -294,9 +294,9 @@ async def members(directory: Path, join: Ports, failures: Counter[str]) -> None:
         await asyncio.sleep(MEMBER_S)
         with start(directory, new_name(), join, ports=ports) as member:
             try:
-                await asyncio.to_thread(eventually, partial(is_registered, member), ANSWER_S, "the new member is registered")
+                await asyncio.to_thread(eventually, partial(is_registered, member), RESPONSE_S, "the new member is registered")
                 await Caller(member, failures).send("PUT /v1/agent/leave", None, MANAGEMENT)
-                await asyncio.to_thread(eventually, lambda: member.process.poll() is not None, ANSWER_S, "it has left")
+                await asyncio.to_thread(eventually, lambda: member.process.poll() is not None, RESPONSE_S, "it has left")
             except (AssertionError, OSError):
                 failures["member"] += 1
 

@@ -25,7 +25,7 @@ from rostra.common.telemetry import garbage
 START, STOP, COLLECT = range(signal.SIGRTMIN, signal.SIGRTMIN + 3)
 TICK_S: Final = 0.001
 LOOK_S: Final = 0.01
-ANSWER_S: Final = 60.0
+RESPONSE_S: Final = 60.0
 FULL: Final = 2
 """The generation of a full collection."""
 
@@ -58,7 +58,7 @@ class Clock:
     def _ask(self, command: int) -> Longest:
         self.file.unlink(missing_ok=True)
         os.kill(self.pid, command)
-        end = time.monotonic() + ANSWER_S
+        end = time.monotonic() + RESPONSE_S
         while not self.file.exists():
             if time.monotonic() > end:
                 raise TimeoutError(f"the clock of process {self.pid} does not answer")

@@ -107,7 +107,7 @@ class Crowd:
                 await stream.write(accepted)
 
     async def next_answers(self) -> Sequence[float]:
-        """Waits until so many streams as ``expected`` have an answer."""
+        """Waits until so many streams as ``expected`` have a response."""
         async with asyncio.timeout(LIMIT_S):
             await self.complete.wait()
         arrivals, self.arrivals = self.arrivals, []

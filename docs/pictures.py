@@ -30,7 +30,7 @@ MINUTE_S = 60
 DAY_S = 24 * 60 * MINUTE_S
 START_LIMIT_S = 60
 SETTLE_MS = 1500
-"""For answers that a page asks for later, such as the history of a service."""
+"""For responses that a page asks for later, such as the history of a service."""
 SIZE = {"width": 1200, "height": 720}
 PAGES = {
     "service": "dc1/services/web",

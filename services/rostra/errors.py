@@ -14,7 +14,7 @@
     │   ├── NoRoomForView     a view would exceed ``limits.max_view_bytes``
     │   ├── Overloaded        a write would wait too long; it was not applied
     │   └── RateLimited       a limit of requests is exceeded, and no other server can take the request
-    ├── Unavailable           no answer here or now; another server or a later attempt may succeed
+    ├── Unavailable           no response here or now; another server or a later attempt may succeed
     │   ├── NotLeader         this server is not the leader; ``leader`` names it, if known
     │   ├── NoLeader          no leader was found within the hold time; nothing was done
     │   │   └── NotServed     the same for another cause than that there is none, which the text names
@@ -129,7 +129,7 @@ class RateLimited(Busy):
 
 
 class Unavailable(RostraError):
-    """There is no answer here or now. Another server or a later attempt may succeed."""
+    """There is no response here or now. Another server or a later attempt may succeed."""
 
 
 class NotLeader(Unavailable):

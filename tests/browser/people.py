@@ -49,5 +49,7 @@ def token_of(user: str, provider: Provider, api: Api) -> str:
     """Logs in without a browser."""
     asked = {"AuthMethod": "company", "ClientNonce": user}
     begun = api.ask("POST", "/v1/acl/oidc/auth-url", {**asked, "RedirectURI": provider.redirect_uris[0]}).json()
-    answer = parse_qs(urlsplit(provider.log_in(begun["AuthURL"], user)).query)
-    return api.ask("POST", "/v1/acl/oidc/callback", {**asked, "State": answer["state"][0], "Code": answer["code"][0]}).json()["SecretID"]
+    response = parse_qs(urlsplit(provider.log_in(begun["AuthURL"], user)).query)
+    return api.ask("POST", "/v1/acl/oidc/callback", {**asked, "State": response["state"][0], "Code": response["code"][0]}).json()[
+        "SecretID"
+    ]

@@ -9,7 +9,7 @@ from playwright.sync_api import Page
 
 
 class Received:
-    """Counts the bytes of every answer from now on: headers and content as they are sent. What the cache has does not count."""
+    """Counts the bytes of every response from now on: headers and content as they are sent. What the cache has does not count."""
 
     def __init__(self, page: Page) -> None:
         self._bytes: dict[str, int] = {}

@@ -12,7 +12,7 @@ from tests.support.pressure import stretched
 from ..process.harness.http import LIMIT_S, PLAIN
 
 NOT_THERE = "status of 404"
-"""Part of what the browser says by itself when an answer is 404: the API's answer for a key that does not exist."""
+"""Part of what the browser says by itself when a response is 404: the API's response for a key that does not exist."""
 
 
 class Stored:
@@ -26,16 +26,16 @@ class Stored:
         self._client.close()
 
     def write(self, key: str, value: bytes | str, **parameters: int | str) -> None:
-        answer = self._client.put(quote(key, safe=""), content=value, params=parameters)
-        assert answer.text.strip() == "true", answer.text
+        response = self._client.put(quote(key, safe=""), content=value, params=parameters)
+        assert response.text.strip() == "true", response.text
 
     def remove(self, key: str) -> None:
         assert self._client.delete(quote(key, safe="")).text.strip() == "true"
 
     def value(self, key: str) -> bytes | None:
         """None: there is no such key."""
-        answer = self._client.get(quote(key, safe=""))
-        return base64.b64decode(answer.json()[0]["Value"] or "") if answer.status_code == 200 else None
+        response = self._client.get(quote(key, safe=""))
+        return base64.b64decode(response.json()[0]["Value"] or "") if response.status_code == 200 else None
 
     def flags(self, key: str) -> int:
         return self._client.get(quote(key, safe="")).json()[0]["Flags"]

@@ -23,8 +23,8 @@ def test_any_two_texts(visitor: Visitor) -> None:
     @settings(max_examples=30)
     @given(st.lists(st.tuples(TEXT, TEXT), min_size=1, max_size=30))
     def check(texts: list[tuple[str, str]]) -> None:
-        answers = visitor.page.evaluate(RUN, texts)
-        for (old, now), (changes, mine, theirs, ends) in zip(texts, answers, strict=True):
+        responses = visitor.page.evaluate(RUN, texts)
+        for (old, now), (changes, mine, theirs, ends) in zip(texts, responses, strict=True):
             assert applied(old, now, changes) == now
             assert (mine, theirs, ends) == (now, now, old)
 

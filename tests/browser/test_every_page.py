@@ -21,8 +21,8 @@ BOTTOM_OF_TEXT = "element => { const text = new Range(); text.selectNodeContents
 @pytest.mark.parametrize("path", PAGES)
 def test_it_keeps_to_its_policy_can_be_read_by_all_and_fits_on_a_small_screen(visitor: Visitor, path: str) -> None:
     """One visit for all, because loading takes longest. What the browser complains of fails it too."""
-    answer = visitor.open(path)
-    assert "require-trusted-types-for 'script'" in answer.headers["content-security-policy"]
+    response = visitor.open(path)
+    assert "require-trusted-types-for 'script'" in response.headers["content-security-policy"]
     visitor.check_accessibility()
     visitor.page.set_viewport_size({"width": NARROW, "height": 640})
     assert visitor.page.evaluate("document.documentElement.scrollWidth") <= NARROW

@@ -42,7 +42,7 @@ def test_the_page_has_its_first_answer_and_does_not_ask_for_it(visitor: Visitor,
     for _ in range(MOST_TRIES):
         requests.clear()
         if 'id="first"' in visitor.open(path).text():
-            break  # else a busy machine had no answer in time
+            break  # else a busy machine had no response in time
     expect(visitor.page.locator("main .content")).to_be_visible()
     # The page of an instance also asks for one row of its service, to see how many there are.
     assert not [url for url in requests if f"/v1/console/{asked}?" in url and not url.endswith("&limit=1")]
@@ -76,8 +76,8 @@ def test_the_page_is_complete_and_what_it_asks_for_later_is_fetched_again(visito
 def test_a_page_that_cannot_start_says_so(visitor: Visitor) -> None:
     def change_script(route: Route) -> None:
         """Then the page's policy forbids it."""
-        answer = route.fetch()
-        route.fulfill(response=answer, body=answer.text().replace("start(head, gate);", "start(head, gate); "))
+        response = route.fetch()
+        route.fulfill(response=response, body=response.text().replace("start(head, gate);", "start(head, gate); "))
 
     visitor.allow("Content Security Policy")
     visitor.page.route("**/ui/", change_script)

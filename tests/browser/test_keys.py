@@ -191,7 +191,7 @@ def test_names_and_values_stay_text(visitor: Visitor, stored: Stored, name: str)
 
 
 def test_a_created_key_is_not_taken_for_somebody_elses(visitor: Visitor, stored: Stored) -> None:
-    """Between the write and the answer to the next read, no second edit begins."""
+    """Between the write and the response to the next read, no second edit begins."""
     visitor.allow(NOT_THERE)
     visitor.open("dc1/kv/slow?new=1")
     value(visitor).fill("mine")

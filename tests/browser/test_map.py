@@ -19,7 +19,7 @@ WORLD = {"eu-central-1a": (0, 0), "eu-central-1b": (1, 0), "us-east-1": (90, 0),
 
 
 def coordinates(count: int, zones: Mapping[str, tuple[int, int]], noise_ms: float) -> dict[str, Any]:
-    """An answer of ``/v1/console/coordinates``. The first node has failed."""
+    """A response of ``/v1/console/coordinates``. The first node has failed."""
     chance, nodes = random.Random(count), []
     for number in range(count):
         zone = list(zones)[number % len(zones)]
@@ -29,10 +29,10 @@ def coordinates(count: int, zones: Mapping[str, tuple[int, int]], noise_ms: floa
     return {"nodes": nodes, "hidden": []}
 
 
-def show(visitor: Visitor, answer: dict[str, Any]) -> None:
-    visitor.page.route("**/v1/console/coordinates*", lambda route: route.fulfill(json=answer))
+def show(visitor: Visitor, response: dict[str, Any]) -> None:
+    visitor.page.route("**/v1/console/coordinates*", lambda route: route.fulfill(json=response))
     visitor.open("dc1/map")
-    expect(visitor.page.locator("tbody tr")).to_have_count(min(len(answer["nodes"]) - 1, 40))
+    expect(visitor.page.locator("tbody tr")).to_have_count(min(len(response["nodes"]) - 1, 40))
 
 
 @pytest.mark.parametrize("count", [5, 500])

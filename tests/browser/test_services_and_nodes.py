@@ -1,5 +1,5 @@
-"""What operators ask about services and nodes. The answer is there within the number of clicks that the console promises, and all of it can
-be done with the keyboard alone."""
+"""What operators ask about services and nodes. The response is there within the number of clicks that the console promises, and all of it
+can be done with the keyboard alone."""
 
 from __future__ import annotations
 

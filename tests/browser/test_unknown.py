@@ -65,7 +65,7 @@ def ticks(place: Locator) -> int:
 
 
 def alter(visitor: Visitor, name: str, **fields: object) -> None:
-    """Replaces fields in the answers of one list. The page gets no stream, so it asks for the list itself."""
+    """Replaces fields in the responses of one list. The page gets no stream, so it asks for the list itself."""
 
     def altered(route: Route) -> None:
         route.fulfill(json=route.fetch().json() | fields)
@@ -161,7 +161,7 @@ def test_only_writes_that_the_token_may_make_are_offered(visitor: Visitor) -> No
     for path in ("kv/jobs/leader", "kv/jobs/", "locks", "nodes/db-1", "services/web/instances/app-1/web-1", "acls/policies"):
         with visitor.page.expect_response("**/v1/internal/acl/authorize?*") as asked:
             visitor.open(f"dc1/{path}")
-        assert not any(answer["Allow"] for answer in asked.value.json() if answer["Access"] != "read"), path
+        assert not any(response["Allow"] for response in asked.value.json() if response["Access"] != "read"), path
         visitor.page.get_by_role("combobox", name="Find").fill("web")  # the page is drawn again for the hits
         expect(visitor.page.get_by_role("listbox")).to_be_visible()
         expect(main.get_by_role("button", name=re.compile("…|Edit|New policy"))).to_have_count(0)

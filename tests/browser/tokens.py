@@ -11,13 +11,13 @@ RULES = 'key_prefix "shop/" {\n  policy = "read"\n}'
 TOKENS = f'initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" dns = "{MANAGEMENT}"'
 SETTINGS = f'acl {{ enabled = true default_policy = "deny" tokens {{ {TOKENS} }} }}'
 REFUSED = "status of 403"
-"""Part of what the browser says by itself when an answer is 403, as are those to the head of a page without a token."""
+"""Part of what the browser says by itself when a response is 403, as are those to the head of a page without a token."""
 
 
 def create(api: Api, kind: str, **fields: object) -> dict[str, str]:
-    answer = api.put(f"/v1/acl/{kind}", fields)
-    assert answer.status_code == 200, answer.text
-    return answer.json()
+    response = api.put(f"/v1/acl/{kind}", fields)
+    assert response.status_code == 200, response.text
+    return response.json()
 
 
 def enter(visitor: Visitor, secret: str) -> None:

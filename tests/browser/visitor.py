@@ -42,10 +42,10 @@ class Visitor:
 
     def open(self, path: str = "") -> Response | None:
         """Loads an address below ``/ui/``, such as ``dc1/services?state=critical``. Returns when the page shows its content."""
-        answer = self._load(self.console + path)
+        response = self._load(self.console + path)
         expect(self.page.get_by_role("heading", level=1)).to_be_visible()
         expect(self.page.locator("main")).not_to_contain_text("Loading …")
-        return answer
+        return response
 
     def click(self, target: Locator | str) -> None:
         """Clicks a link, button or other element; a text is the name of a link or button."""
@@ -71,7 +71,7 @@ class Visitor:
             assert found.violations_count == 0, f"{colours}: {found.generate_report()}"
 
     def allow(self, pattern: str) -> None:
-        """Allows messages with this pattern, for a test in which the browser must complain, as it does of each answer with an error."""
+        """Allows messages with this pattern, for a test in which the browser must complain, as it does of each response with an error."""
         self._allowed.append(pattern)
 
     @property
@@ -85,13 +85,13 @@ class Visitor:
         while time.monotonic() < until:
             self._is_lost = False
             try:
-                answer = self.page.goto(address)
+                response = self.page.goto(address)
             except Error as error:
                 if NETWORK_CHANGED not in error.message and OVERTAKEN not in error.message:
                     raise
             else:
                 if not self._is_lost:
-                    return answer
+                    return response
             self.page.wait_for_timeout(PAUSE_MS)  # other tests make several interfaces, one after the other
         raise AssertionError(f"the network changed each time that {address} was loaded")
 

@@ -158,7 +158,8 @@ class Kubernetes:
         routes = [f"ip route add 10.244.{other}.0/24 via 192.0.2.{other}" for other in NODES if other != number]
         machine.run("sh", "-e", stdin="\n".join([
             f"hostname {name}",
-            f"mount --bind {directory}/lib /var/lib; mount --bind {directory}/log /var/log; mount -t tmpfs run /run; mount --make-rshared /",
+            f"mount --bind {directory}/lib /var/lib; mount --bind {directory}/log /var/log; mount -t tmpfs run /run; "
+            "mount --make-rshared /",
             f"ip link set lo up; ip link set eth0 up; ip address add {machine.address}/24 dev eth0; ip route add default via {BRIDGE}",
             *routes,
         ]))  # fmt: skip

@@ -95,10 +95,10 @@ class Operator:
                 )
 
     def dig_outside(self, name: str, kind: str = "A") -> list[str]:
-        """Asks the agent of the machine outside. A failure is not an empty answer."""
-        answer = self.cluster.outside.run("dig", "@127.0.0.1", "-p", "8600", "+noall", "+comments", "+answer", name, kind)
-        assert re.search("status: (NOERROR|NXDOMAIN)", answer), answer
-        return sorted(line.split(None, 4)[4] for line in answer.splitlines() if line and not line.startswith(";"))
+        """Asks the agent of the machine outside. A failure is not an empty response."""
+        response = self.cluster.outside.run("dig", "@127.0.0.1", "-p", "8600", "+noall", "+comments", "+answer", name, kind)
+        assert re.search("status: (NOERROR|NXDOMAIN)", response), response
+        return sorted(line.split(None, 4)[4] for line in response.splitlines() if line and not line.startswith(";"))
 
 
 def create_secrets(operator: Operator) -> None:

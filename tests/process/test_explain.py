@@ -38,8 +38,8 @@ def shop(node: Deployment) -> Iterator[Deployment]:
 
 def answered_ports(node: Deployment) -> set[int]:
     """The instances in DNS."""
-    answer = dns.query.tcp(dns.message.make_query("shop.service.consul", "SRV"), HOST, port=node.ports.dns, timeout=10)
-    return {record.port for rrset in answer.answer for record in rrset}
+    response = dns.query.tcp(dns.message.make_query("shop.service.consul", "SRV"), HOST, port=node.ports.dns, timeout=10)
+    return {record.port for rrset in response.answer for record in rrset}
 
 
 def test_explain_says_what_dns_answers_and_why_not(shop: Deployment) -> None:
@@ -56,7 +56,7 @@ def test_explain_says_what_dns_answers_and_why_not(shop: Deployment) -> None:
 
 
 def test_a_check_that_passes_brings_an_instance_back_at_once(shop: Deployment) -> None:
-    """Each answer shows the change before it, also in a process that gets the catalog from another."""
+    """Each response shows the change before it, also in a process that gets the catalog from another."""
     for state, ports in (("pass", {8001, 8002, 8004}), ("fail", {8001, 8004})) * 3:
         assert shop.api.put(f"/v1/agent/check/{state}/service:shop-2?note=because").status_code == 200
         explained = json.loads(shop.cli("explain", "-all", "-format=json", "shop"))

@@ -46,8 +46,8 @@ def test_a_query_goes_past_a_datacenter_that_hangs_and_one_that_is_gone(start_de
         hangs.only.send(signal.SIGSTOP)
         try:
             assert execute("past-hangs") == (["web-1"], "far", 2)
-            answer = here.api.get("/v1/query/past-hangs/execute").json()
-            assert [answer["Datacenter"], *(node["Node"]["Node"] for node in answer["Nodes"])] == ["far", "web-1"]
+            response = here.api.get("/v1/query/past-hangs/execute").json()
+            assert [response["Datacenter"], *(node["Node"]["Node"] for node in response["Nodes"])] == ["far", "web-1"]
             assert here.dns.addresses("past-hangs.query.consul") == ["10.3.0.1"]
             assert "web-1.node.far.consul" in here.dns.ask("past-hangs.query.consul", "SRV").to_text()
             assert execute("nowhere")[:2] == ([], "dc1"), "asked or not: gossip may have noticed by now"

@@ -89,7 +89,7 @@ def endpoints_over_xds(site: Site, client: Machine) -> DiscoveryResponse:
 def undocumented_failures(machine: Machine) -> list[str]:
     """The GET routes that ask for a restart, but are not in the row of ``upgrades.md`` with the machine's name."""
     [row] = re.findall(rf"(?m)^\| {machine.name} \|.*", (DOCS / "guides/operate/upgrades.md").read_text())
-    named = (*re.findall("`(/[^`]+)`", row), "/v1/agent/monitor")  # its answer has no end
+    named = (*re.findall("`(/[^`]+)`", row), "/v1/agent/monitor")  # its response has no end
     paths = [re.sub("{.*?}", "a", path) for path in re.findall(r"(?m)^\| `GET (/v1/[^`]+)`", (DOCS / "reference/http.md").read_text())]
     assert "/v1/kv/a" in paths
     return [path for path in paths if not path.startswith(named) and REPLACED in machine.api.get(path).text]
@@ -119,18 +119,18 @@ def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_canno
     assert client.api.get("/v1/kv/serves").is_success  # this connection stays open
     limits = resource.prlimit(pid, resource.RLIMIT_NOFILE, (1, resource.prlimit(pid, resource.RLIMIT_NOFILE)[1]))
     assert client.api.get("/v1/agent/metrics?format=prometheus").is_success  # it loads nothing
-    answer = client.api.get("/v1/acl/tokens")
-    assert answer.is_server_error
-    assert "Too many open files" in answer.text
+    response = client.api.get("/v1/acl/tokens")
+    assert response.is_server_error
+    assert "Too many open files" in response.text
     resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
     version = site.directory / "installed" / "rostra" / "version.py"
     old = version.rename(version.with_suffix(".old"))
     version.write_text(old.read_text() + "# another one\n")
     for path in ("/ui/", "/v1/console/services", "/v1/operator/secrets"):
-        answer = client.api.get(path)
-        assert answer.is_server_error
-        assert REPLACED in answer.text
+        response = client.api.get(path)
+        assert response.is_server_error
+        assert REPLACED in response.text
     assert undocumented_failures(client) == []
     assert undocumented_failures(server) == []
     assert "Restart the agent." in client.run("status").stdout

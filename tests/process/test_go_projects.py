@@ -87,7 +87,7 @@ def nodes_of(http_port: int) -> list[tuple[str, str]]:
     """Names and IDs, once the catalog has an index."""
     api = Api(f"127.0.0.1:{http_port}")
     try:
-        answer = api.get("/v1/catalog/nodes")
-        return [(node["Node"], node["ID"]) for node in answer.json()] if index_of(answer) else []
+        response = api.get("/v1/catalog/nodes")
+        return [(node["Node"], node["ID"]) for node in response.json()] if index_of(response) else []
     finally:
         api.close()

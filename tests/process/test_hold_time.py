@@ -56,8 +56,8 @@ async def ask(agent: Deployment, method: str, path: str, body: str = "") -> http
 
 async def test_after_the_hold_time_every_request_names_the_missing_leader(tmp_path: Path) -> None:
     with lonely(tmp_path, "s1", "1s") as agent:
-        answers = await asyncio.gather(*(ask(agent, *request) for request in NEED_A_LEADER))
-        found = {request: (answer.status_code, answer.text) for request, answer in zip(NEED_A_LEADER, answers, strict=True)}
+        responses = await asyncio.gather(*(ask(agent, *request) for request in NEED_A_LEADER))
+        found = {request: (response.status_code, response.text) for request, response in zip(NEED_A_LEADER, responses, strict=True)}
         assert found == dict.fromkeys(NEED_A_LEADER, (500, "No cluster leader"))
         assert (await ask(agent, "GET", "/v1/operator/raft/configuration?stale")).status_code == 200
         async with Client(agent.http_address, timeout=3.0) as client:
@@ -73,7 +73,7 @@ async def test_a_leader_that_appears_late_is_waited_for(tmp_path: Path) -> None:
             held = asyncio.gather(*(ask(patient, *request) for request in NEED_A_LEADER))
             assert (await ask(second, "GET", "/v1/kv/none")).text == "No cluster leader"
             assert (await ask(second, "PUT", f"/v1/agent/join/{HOST}:{patient.ports.serf_lan}")).status_code == 200
-            answers = await held
-            assert dict(zip(NEED_A_LEADER, (answer.status_code for answer in answers), strict=True)) == NEED_A_LEADER
-            assert not [answer.text for answer in answers if answer.status_code == 500 and "Missing node" not in answer.text]
+            responses = await held
+            assert dict(zip(NEED_A_LEADER, (response.status_code for response in responses), strict=True)) == NEED_A_LEADER
+            assert not [response.text for response in responses if response.status_code == 500 and "Missing node" not in response.text]
             assert await tried_again is None

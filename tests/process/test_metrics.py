@@ -22,15 +22,15 @@ OF_EVERY_PROCESS = {"rostra_loop_lag_seconds", "rostra_role_ready", "rostra_rpc_
 
 
 def ask(node: Deployment, name: str, path: str) -> httpx.Response:
-    """An answer of the metrics listener of one process."""
+    """A response of the metrics listener of one process."""
     return httpx.get(f"http://{HOST}:{node.metrics_ports[name]}{path}", timeout=30.0, **PLAIN)
 
 
 def families(node: Deployment, name: str) -> set[str]:
     """Names of the metrics that a process shows."""
-    answer = ask(node, name, "/metrics")
-    assert answer.status_code == 200
-    return {family.name for family in text_string_to_metric_families(answer.text)}
+    response = ask(node, name, "/metrics")
+    assert response.status_code == 200
+    return {family.name for family in text_string_to_metric_families(response.text)}
 
 
 def test_metrics_are_prometheus_text_with_those_of_every_process(node: Deployment) -> None:

@@ -104,8 +104,8 @@ def test_each_process_is_listed_over_http_and_grpc(whole: Deployment) -> None:
     assert {each["PID"] for each in listed} == {each.pid for each in whole.running.values()}
     assert all(each["Version"] == VERSION and each["Address"] and each["Host"] for each in listed)
     with grpc.insecure_channel(whole.grpc_address, options=[("grpc.enable_http_proxy", 0)]) as channel:
-        answer = processes_pb2_grpc.NodeServiceStub(channel).ListProcesses(processes_pb2.ListProcessesRequest(), timeout=LIMIT_S)
-    assert [each.name for each in answer.processes] == [each["Name"] for each in listed]
+        response = processes_pb2_grpc.NodeServiceStub(channel).ListProcesses(processes_pb2.ListProcessesRequest(), timeout=LIMIT_S)
+    assert [each.name for each in response.processes] == [each["Name"] for each in listed]
 
 
 def test_a_reload_reaches_dns_and_the_gateway(whole: Deployment) -> None:
@@ -173,8 +173,8 @@ def test_info_and_metrics_are_of_all_processes(whole: Deployment) -> None:
 def test_a_process_that_is_killed_is_named_by_the_list_and_by_each_command(six: Deployment) -> None:
     six.running["dns"].kill()
     eventually(lambda: states(six)["dns"] == "down", LIMIT_S, "dns is down")
-    for answer in (six.api.put("/v1/agent/reload"), set_token(six, "replication", "")):
-        assert (answer.status_code, answer.text.partition(": dns ")[2]) == (500, "(its connection has broken)")
+    for response in (six.api.put("/v1/agent/reload"), set_token(six, "replication", "")):
+        assert (response.status_code, response.text.partition(": dns ")[2]) == (500, "(its connection has broken)")
     info = six.program.run(six.directory, "info", env={"CONSUL_HTTP_ADDR": six.http_address})
     assert (info.returncode, "raft:" in info.stdout, "dns" in info.stderr) == (1, True, True)
     with httpx.stream("GET", f"http://{six.http_address}/v1/agent/monitor?loglevel=err", timeout=LIMIT_S, **PLAIN) as monitor:

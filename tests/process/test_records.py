@@ -133,9 +133,9 @@ def test_a_wrong_service_is_refused_on_every_path(agent: Deployment, fields: dic
         ("/v1/catalog/register", {"Node": "n", "Address": "192.0.2.1", "Service": service}),
         ("/v1/txn", [{"Service": {"Verb": "set", "Node": agent.node, "Service": service}}]),
     ):
-        answer = agent.api.put(path, body)
-        assert answer.status_code in (400, 409)
-        assert text in answer.text.replace('\\"', '"')
+        response = agent.api.put(path, body)
+        assert response.status_code in (400, 409)
+        assert text in response.text.replace('\\"', '"')
     assert agent.api.get("/v1/catalog/service/wrong").json() == []
 
 

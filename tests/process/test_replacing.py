@@ -80,9 +80,9 @@ def requests_of(node: Deployment, *, grpc_retries: bool) -> Iterator[Mapping[str
     api = Api(node.http_address)
 
     def http(method: str, path: str, body: object = None, **headers: str) -> httpx.Response:
-        answer = api.ask(method, path, body, within_s=PATIENCE_S, headers=headers)
-        assert answer.status_code == 200, f"{method} {path}: {answer.status_code} {answer.text}"
-        return answer
+        response = api.ask(method, path, body, within_s=PATIENCE_S, headers=headers)
+        assert response.status_code == 200, f"{method} {path}: {response.status_code} {response.text}"
+        return response
 
     def once_each() -> None:
         """The second of two deregistrations would fail, and so would the second of two writes with the same index."""
@@ -173,14 +173,14 @@ def test_blocking_queries_get_an_answer(six: Deployment, role: str) -> None:
     waiting = [f"{path}?index={index_of(six.api.get(path))}" for path in paths]
     waiting.append(f"/v1/agent/service/kept?hash={six.api.get('/v1/agent/service/kept').headers['X-Consul-Contenthash']}")
     with ThreadPoolExecutor(len(waiting)) as threads:
-        answers = [threads.submit(six.api.get, path, within_s=PATIENCE_S) for path in waiting]
+        responses = [threads.submit(six.api.get, path, within_s=PATIENCE_S) for path in waiting]
         eventually(lambda: blocked(six) == len(waiting), PATIENCE_S, "the queries wait")
         replace(six, role)
         if role == "local":  # the others still wait
             six.api.register("db-1", "127.0.0.9", Service={"Service": "web", "Port": 81})
             six.api.put("/v1/kv/kept", 2)
             six.api.put("/v1/agent/service/register", {"Name": "kept", "Port": 1})
-        assert [answer.result().status_code for answer in answers] == [200] * len(waiting)
+        assert [response.result().status_code for response in responses] == [200] * len(waiting)
 
 
 @pytest.mark.parametrize("role", ["dns", "gateway"])

@@ -107,6 +107,6 @@ def test_a_watcher_that_waited_before_the_restart_is_woken_by_a_change_after_it(
     index = index_of(agent.api.get("/v1/catalog/service/web"))
     restart(agent, signal.SIGTERM)
     agent.api.put("/v1/catalog/deregister", {"Node": "db-1", "ServiceID": "web"})
-    answer = agent.api.get(f"/v1/catalog/service/web?index={index}&wait=5s", within_s=7.0)
-    assert answer.json() == []
-    assert index_of(answer) > index
+    response = agent.api.get(f"/v1/catalog/service/web?index={index}&wait=5s", within_s=7.0)
+    assert response.json() == []
+    assert index_of(response) > index

@@ -65,15 +65,15 @@ def everything(node: Deployment, dns_within_s: float = HOLD_S) -> dict[str, obje
         "agent/members", "agent/services", "catalog/nodes", "catalog/services", "health/service/consul", "health/service/web",
         "status/leader", "status/peers",
     )  # fmt: skip
-    answers = {path: node.api.get(f"/v1/{path}") for path in paths}
-    assert {answer.status_code for answer in answers.values()} == {200}, {path: answer.text for path, answer in answers.items()}
+    responses = {path: node.api.get(f"/v1/{path}") for path in paths}
+    assert {response.status_code for response in responses.values()} == {200}, {path: response.text for path, response in responses.items()}
     names = (f"{node.node}.node.consul", "web.service.consul", "consul.service.consul")
     addresses = {name: node.dns.addresses(name, within_s=dns_within_s) for name in names}
-    return {path: answer.json() for path, answer in answers.items()} | addresses
+    return {path: response.json() for path, response in responses.items()} | addresses
 
 
 def is_as(before: dict[str, object], node: Deployment) -> bool:
-    """Whether clients read the same again. A wait that ends without it names each answer that differs, before and now."""
+    """Whether clients read the same again. A wait that ends without it names each response that differs, before and now."""
     now = everything(node, dns_within_s=0.3)  # a query is lost while dns is down
     changed = [f"{name} was {before[name]}, is {now[name]}" for name in before if now[name] != before[name]]
     assert not changed, "\n".join(changed)
@@ -125,10 +125,10 @@ def test_roles_may_be_started_in_any_order(six: Deployment) -> None:
 
 def fails_within(node: Deployment, method: str, path: str, body: object, within_s: float) -> httpx.Response:
     """The error that the caller gets, in time."""
-    answer = node.api.ask(method, path, body, within_s=within_s + SLACK_S)
-    assert answer.status_code >= 500, f"{method} {path}: {answer.status_code} {answer.text}"
-    assert answer.text.strip(), "an error says what is wrong"
-    return answer
+    response = node.api.ask(method, path, body, within_s=within_s + SLACK_S)
+    assert response.status_code >= 500, f"{method} {path}: {response.status_code} {response.text}"
+    assert response.text.strip(), "an error says what is wrong"
+    return response
 
 
 REGISTRATION = {"Node": "never", "Address": "127.0.0.12"}
@@ -140,9 +140,9 @@ def test_without_a_leader_or_a_catalog_stale_reads_and_dns_give_the_last_known_a
     assert six.dns.addresses("web.service.consul") == ["127.0.0.9"]
     six.running[role].kill()
     for _ in range(3):
-        answer = six.api.get("/v1/health/service/web?stale", within_s=ERROR_WITHIN_S)
-        assert answer.status_code == 200
-        assert answer.json() == before
+        response = six.api.get("/v1/health/service/web?stale", within_s=ERROR_WITHIN_S)
+        assert response.status_code == 200
+        assert response.json() == before
         assert six.dns.addresses("web.service.consul", within_s=ERROR_WITHIN_S) == ["127.0.0.9"]
 
     def says_so() -> bool:
@@ -177,9 +177,9 @@ def test_without_a_leader_or_a_catalog_default_reads_and_writes_fail_within_the_
 def test_a_default_read_that_waits_is_answered_when_the_leader_comes_back(six: Deployment) -> None:
     six.running["consensus"].kill()
     six.start_one("consensus")
-    answer = six.api.get("/v1/catalog/nodes", within_s=HOLD_S)
-    assert answer.status_code == 200
-    assert six.node in {node["Node"] for node in answer.json()}
+    response = six.api.get("/v1/catalog/nodes", within_s=HOLD_S)
+    assert response.status_code == 200
+    assert six.node in {node["Node"] for node in response.json()}
 
 
 def test_without_gossip_the_catalog_goes_on_and_members_fail_within_the_hold_time_then_at_once(six: Deployment) -> None:

@@ -34,9 +34,9 @@ EXTERNAL = {"Service": {"Service": "db", "Port": 5432, "Tags": ["primary"]}, "Ch
 
 def snapshot(api: Api, query: str = "") -> bytes:
     """The file."""
-    answer = api.get(f"/v1/snapshot{query}", within_s=20.0)
-    assert answer.status_code == 200, answer.text
-    return answer.content
+    response = api.get(f"/v1/snapshot{query}", within_s=20.0)
+    assert response.status_code == 200, response.text
+    return response.content
 
 
 def put(api: Api, data: bytes) -> httpx.Response:
@@ -78,12 +78,12 @@ class Watcher:
         index = 0
         with httpx.Client(**PLAIN, timeout=60.0) as client:
             while not self._stop.is_set():
-                answer = client.get(self._url, params={"index": str(index), "wait": "2s"})
-                if answer.status_code != 200:
-                    self.problem = answer.text
+                response = client.get(self._url, params={"index": str(index), "wait": "2s"})
+                if response.status_code != 200:
+                    self.problem = response.text
                     return
-                index = index_of(answer)
-                self.seen.append((index, [each["Service"]["Port"] for each in answer.json()]))
+                index = index_of(response)
+                self.seen.append((index, [each["Service"]["Port"] for each in response.json()]))
 
 
 def test_what_was_saved_comes_back_and_watchers_see_it(node: Deployment) -> None:
@@ -109,8 +109,8 @@ def test_an_agent_puts_its_services_back_at_once_when_a_backup_is_older_than_the
     """At once: the comparison that comes by itself is a minute away."""
     api = node.api
     saved = snapshot(api)
-    answer = api.put("/v1/agent/service/register", {"Name": "late", "Port": 80})
-    assert answer.status_code == 200, answer.text
+    response = api.put("/v1/agent/service/register", {"Name": "late", "Port": 80})
+    assert response.status_code == 200, response.text
     eventually(lambda: "late" in services(api), 10.0, "the service is in the catalog")
     assert put(api, saved).status_code == 200
     eventually(lambda: "late" in services(api), 10.0, "the service is in the catalog again")
@@ -127,9 +127,9 @@ def test_a_bad_file_is_refused_by_name_and_changes_nothing(node: Deployment) -> 
         (saved + b"x", "bytes after its end"),
         (saved[: len(saved) // 2] + b"\0\0\0\0" + saved[len(saved) // 2 + 4 :], "damaged"),
     ):
-        answer = put(api, data)
-        assert answer.status_code == 400
-        assert says in answer.text
+        response = put(api, data)
+        assert response.status_code == 400
+        assert says in response.text
     assert index_of(api.get("/v1/catalog/nodes")) == index
 
 

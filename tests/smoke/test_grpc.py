@@ -145,8 +145,8 @@ def test_a_long_error_keeps_its_code_and_over_http_its_text(node: Deployment, le
         "/v1/agent/check/register": {"Name": "long", "TTL": "1m", "ServiceID": value},
         "/v1/catalog/register": {"Node": "long", "Address": "127.0.0.1", "Service": {"Service": "long", "Meta": {"a": value}}},
     }.items():
-        answer = node.api.put(path, body)
-        assert (answer.is_error, value in answer.text) == (True, True), (path, answer.text[:200])
+        response = node.api.put(path, body)
+        assert (response.is_error, value in response.text) == (True, True), (path, response.text[:200])
 
 
 def test_the_health_of_all_services_is_listed(channel: grpc.Channel) -> None:
@@ -218,9 +218,9 @@ def test_the_log_is_streamed(node: Deployment, channel: grpc.Channel) -> None:
 def test_dns_is_answered_over_grpc(node: Deployment, channel: grpc.Channel) -> None:
     question = dns.message.make_query(f"{node.node}.node.consul.", "A")
     request = dns_pb2.QueryRequest(message=question.to_wire(), transport=dns_pb2.DNS_TRANSPORT_TCP)
-    answer = dns.message.from_wire(dns_pb2_grpc.DnsServiceStub(channel).Query(request, timeout=LIMIT_S).message)
-    assert answer.id == question.id
-    assert [item.to_text() for rrset in answer.answer for item in rrset] == [HOST]
+    response = dns.message.from_wire(dns_pb2_grpc.DnsServiceStub(channel).Query(request, timeout=LIMIT_S).message)
+    assert response.id == question.id
+    assert [item.to_text() for rrset in response.answer for item in rrset] == [HOST]
 
 
 def test_health_says_alive_and_for_each_service_ready(channel: grpc.Channel) -> None:
@@ -239,14 +239,14 @@ def test_a_client_that_knows_only_reflection_lists_the_nodes(node: Deployment, c
     assert set(database.get_services()) >= PUBLIC
     pool = DescriptorPool(database)
     method = pool.FindServiceByName("rostra.v1.CatalogService").FindMethodByName("ListNodes")
-    request_class, answer_class = (message_factory.GetMessageClass(each) for each in (method.input_type, method.output_type))
+    request_class, response_class = (message_factory.GetMessageClass(each) for each in (method.input_type, method.output_type))
     ask: grpc.UnaryUnaryMultiCallable[Message, Message] = channel.unary_unary(
         "/rostra.v1.CatalogService/ListNodes",
         request_serializer=lambda message: message.SerializeToString(),
-        response_deserializer=answer_class.FromString,
+        response_deserializer=response_class.FromString,
     )
-    answer = ask(request_class(), timeout=LIMIT_S)
-    assert [each["name"] for each in json_format.MessageToDict(answer)["nodes"]] == [node.node]
+    response = ask(request_class(), timeout=LIMIT_S)
+    assert [each["name"] for each in json_format.MessageToDict(response)["nodes"]] == [node.node]
 
 
 def test_what_is_not_public_is_not_reflected_either(channel: grpc.Channel) -> None:

@@ -254,7 +254,7 @@ def test_no_process_of_rostra_is_asked_for_a_list_twice(benchmarks, monkeypatch)
 
     monkeypatch.setattr(lists, "_cost_ms", note)
     monkeypatch.setattr(lists, "keep_at_leader", stay)
-    monkeypatch.setattr(lists, "wait_for_answer", lambda agent: None)
+    monkeypatch.setattr(lists, "wait_for_response", lambda agent: None)
     first = lists.FirstLists([side("rostra"), side("consul")], ExitStack())
     assert asyncio.run(first.at_servers([])) == asyncio.run(first.through_clients([])) == [[1.0] * 3] * 2
     assert [host for name, host in asked if name == "rostra"] == [0, 1, 2, 6, 7, 8]
@@ -264,10 +264,10 @@ def test_no_process_of_rostra_is_asked_for_a_list_twice(benchmarks, monkeypatch)
 @pytest.mark.parametrize(("uses_leader", "settings", "restarts", "failed"), [([True], None, 0, 0), ([False, False, True], None, 2, 0),
                          ([True], {"a": 1}, 1, 0), ([False] * 13, None, 12, 1)])  # fmt: skip
 def test_the_client_of_consul_is_restarted_until_it_uses_the_leader(benchmarks, monkeypatch, uses_leader, settings, restarts, failed):
-    answers, started = iter(uses_leader), []
+    responses, started = iter(uses_leader), []
 
     async def look(side):
-        return next(answers)
+        return next(responses)
 
     def restart(further):
         started.append(further)
@@ -283,15 +283,15 @@ def test_a_compressed_answer_is_checked_like_a_plain_one(benchmarks):
     request = benchmarks.fleet_operations.with_gzip(lambda traffic: benchmarks.fleet_data.http("GET", "/", b"", b"wanted"))(None)
     assert request.data.startswith(b"GET / HTTP/1.1\r\nAccept-Encoding: gzip\r\nHost:")
 
-    async def ask(*answers):
+    async def ask(*responses):
         connection, loop = benchmarks.fleet_load.Connection(), asyncio.get_running_loop()
-        for header, body in answers:
-            answer = b"HTTP/1.1 200 OK\r\n%sContent-Length: %d\r\n\r\n%s" % (header, len(body), body)
-            connection.transport = SimpleNamespace(write=lambda data, answer=answer: loop.call_soon(connection.data_received, answer))
+        for header, body in responses:
+            response = b"HTTP/1.1 200 OK\r\n%sContent-Length: %d\r\n\r\n%s" % (header, len(body), body)
+            connection.transport = SimpleNamespace(write=lambda data, response=response: loop.call_soon(connection.data_received, response))
             assert (await connection.ask(request)).body == b"wanted"
 
     asyncio.run(ask((b"Content-Encoding: gzip\r\n", gzip.compress(b"wanted")), (b"", b"wanted")))
-    with pytest.raises(benchmarks.fleet_load.WrongAnswer):
+    with pytest.raises(benchmarks.fleet_load.WrongResponse):
         asyncio.run(ask((b"Content-Encoding: gzip\r\n", gzip.compress(b"other"))))
 
 
@@ -345,7 +345,7 @@ def test_a_change_completes_only_when_every_watcher_has_received_it(benchmarks, 
 
     with pytest.raises(ExceptionGroup) if is_lost else nullcontext() as raised:
         asyncio.run(scenario())
-    assert not is_lost or raised.group_contains(benchmarks.fleet_load.WrongAnswer)
+    assert not is_lost or raised.group_contains(benchmarks.fleet_load.WrongResponse)
 
 
 def test_leftover_work_is_not_mistaken_for_idle_usage(benchmarks, monkeypatch):

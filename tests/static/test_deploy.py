@@ -287,9 +287,9 @@ def test_docker_asks_for_health_where_the_command_opens_it(command: str, variabl
 
 
 @pytest.mark.parametrize(
-    ("answer", "reason"), [(b"HTTP/1.1 200 OK\r\n", ""), (b"HTTP/1.1 503 No\r\n", "HTTP/1.1 503 No"), (b"", "no answer")]
+    ("response", "reason"), [(b"HTTP/1.1 200 OK\r\n", ""), (b"HTTP/1.1 503 No\r\n", "HTTP/1.1 503 No"), (b"", "no answer")]
 )
-def test_only_status_200_is_healthy_for_docker(answer: bytes, reason: str) -> None:
+def test_only_status_200_is_healthy_for_docker(response: bytes, reason: str) -> None:
     problem = runpy.run_path(str(DEPLOY / "docker" / "health.py"))["problem"]
     with socket.socket() as listener, ThreadPoolExecutor(1) as pool:
         listener.bind(("127.0.0.1", 0))
@@ -299,7 +299,7 @@ def test_only_status_200_is_healthy_for_docker(answer: bytes, reason: str) -> No
         result = pool.submit(problem, address, 60)
         with listener.accept()[0] as connection:
             assert connection.recv(1000).startswith(b"GET /health/live ")
-            connection.sendall(answer)
+            connection.sendall(response)
         assert result.result().removeprefix(f"{address}: ") == reason
 
 

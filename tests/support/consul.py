@@ -34,11 +34,11 @@ class Agent:
         return f"{self.host}:{self.ports.http}"
 
     def get(self, target: str) -> Any:
-        """Returns the JSON of an answer. Raises ``httpx.HTTPError`` for every other status than 2xx."""
+        """Returns the JSON of a response. Raises ``httpx.HTTPError`` for every other status than 2xx."""
         headers = {"X-Consul-Token": self.token} if self.token else {}
         # There is no TLS. With `verify`, httpx would load the system's certificates for each request.
-        answer = httpx.get(f"http://{self.http_address}{target}", headers=headers, timeout=30, trust_env=False, verify=False)
-        return answer.raise_for_status().json()
+        response = httpx.get(f"http://{self.http_address}{target}", headers=headers, timeout=30, trust_env=False, verify=False)
+        return response.raise_for_status().json()
 
 
 def agent_command(*flags: str, node: str, host: str = HOST, ports: Ports | None = None, program: Sequence[str] = CONSUL) -> list[str]:

@@ -80,11 +80,11 @@ class Provider:
         with httpx.Client(trust_env=False, verify=False, timeout=60) as client:
             url = auth_url
             while url.startswith(f"{self.url}/"):
-                answer = client.get(url)
-                if answer.status_code == 200:
-                    answer = client.post(url, data={"prompt": "login", "login": user, "password": "any"})
-                assert answer.is_redirect, answer.text
-                url = urljoin(url, answer.headers["location"])
+                response = client.get(url)
+                if response.status_code == 200:
+                    response = client.post(url, data={"prompt": "login", "login": user, "password": "any"})
+                assert response.is_redirect, response.text
+                url = urljoin(url, response.headers["location"])
         return url
 
 

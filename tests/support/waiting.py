@@ -29,7 +29,7 @@ QUICK_LOOKS = 100
 LOOP_PAUSE_S = 0.002
 _NOT_THERE = (AssertionError, AttributeError, LookupError, TypeError, ValueError)
 NOT_YET = (*_NOT_THERE, OSError, httpx.HTTPError, grpc.RpcError, dns.exception.DNSException, RostraError)
-"""What a condition may raise while it does not hold yet, also where an answer still has null."""
+"""What a condition may raise while it does not hold yet, also where a response still has null."""
 
 
 def eventually(condition: Callable[[], Result | None], within_s: float, what: str = "") -> Result:

@@ -33,7 +33,7 @@ from tests.unit.local.checks.conftest import make_certificate
 
 NAME = "site.test"
 SILENT, CLOSED, OPEN = "127.53.0.1", "127.53.0.2", "127.53.0.3"
-ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}"
+RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}"
 TUNNEL = b"HTTP/1.0 200 Connection established\r\n\r\n"
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -44,7 +44,7 @@ class Site:
     def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
         self.directory = directory
         self.addresses = [OPEN]
-        self.answers: list[bytes] = []
+        self.responses: list[bytes] = []
         self.requests: list[str] = []
         self.proxied: list[str] = []
         self.certificate, key = make_certificate(directory, NAME, valid_until_days=1)
@@ -68,11 +68,11 @@ class Site:
         self._stack.callback(server.close)
         return f"{scheme}://{NAME}:{port}"
 
-    async def proxy(self, answer: bytes = TUNNEL, scheme: str = "http") -> str:
+    async def proxy(self, response: bytes = TUNNEL, scheme: str = "http") -> str:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self.proxied.append(head := (await reader.readuntil(b"\r\n\r\n")).decode())
-            writer.write(answer)
-            if answer == TUNNEL:
+            writer.write(response)
+            if response == TUNNEL:
                 far_reader, far = await asyncio.open_connection(OPEN, port_of(head.split()[1]))
                 await asyncio.gather(copy(reader, far), copy(far_reader, writer))
             writer.close()
@@ -82,7 +82,7 @@ class Site:
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(EOFError, OSError):
             self.requests.append((await reader.readuntil(b"\r\n\r\n")).decode())
-            writer.write(self.answers.pop(0) if self.answers else ANSWER)
+            writer.write(self.responses.pop(0) if self.responses else RESPONSE)
         writer.close()
 
 
@@ -222,9 +222,9 @@ async def test_other_parts_take_no_proxy(site: Site, monkeypatch: pytest.MonkeyP
 
 async def test_the_proxy_is_chosen_anew_after_a_redirect(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     first, second = await site.listen("http"), await site.listen("http")
-    monkeypatch.setenv("http_proxy", await site.proxy(ANSWER))
+    monkeypatch.setenv("http_proxy", await site.proxy(RESPONSE))
     monkeypatch.setenv("NO_PROXY", first.removeprefix("http://"))
-    site.answers = [f"HTTP/1.1 302 Found\r\nLocation: {second}/keys\r\n\r\n".encode()]
+    site.responses = [f"HTTP/1.1 302 Found\r\nLocation: {second}/keys\r\n\r\n".encode()]
     assert (await fetch.fetch(check_url(first), admit=lambda _: None)).json() == {}
     assert [(each.split()[1], "Proxy-Authorization" in each) for each in site.proxied] == [(f"{second}/keys", True)]
 
@@ -238,7 +238,7 @@ async def test_the_certificate_is_verified_in_a_tunnel(site: Site, monkeypatch: 
 FAILURES = {
     "answered 407 Proxy Authentication Required": b"HTTP/1.1 407 s3cret\r\n\r\n<html>",
     "gave no answer in HTTP": b"SSH-2.0 s3cret\r\n\r\n",
-    "sent data before the TLS handshake": TUNNEL + ANSWER,
+    "sent data before the TLS handshake": TUNNEL + RESPONSE,
 }
 
 
@@ -271,7 +271,7 @@ async def test_an_unusable_proxy_is_named_without_its_password(
 
 @pytest.mark.parametrize(("scheme", "proxy"), [("https", "http"), ("http", "http"), ("https", "socks5")])
 async def test_a_provider_that_the_proxy_cannot_serve_is_asked_directly(site, monkeypatch, caplog, scheme, proxy):
-    monkeypatch.setenv(f"{scheme}_proxy", await site.proxy(ANSWER.replace(b"200 OK", b"502 Bad Gateway"), proxy))
+    monkeypatch.setenv(f"{scheme}_proxy", await site.proxy(RESPONSE.replace(b"200 OK", b"502 Bad Gateway"), proxy))
     page = await fetch.fetch(check_url(await site.listen(scheme)), site.certificate.read_text(), admit=lambda _: None)
     assert page.json() == {}
     assert ["Proxy" in each for each in site.requests] == [False]

@@ -4,7 +4,7 @@ Its entry point is ``rostra.agent.compose.gateway``.
 Each directory imports only those above it:
 
 ``http``     requests and answers as values, and their bytes
-``reads``    reads from the views: cached answers and blocking queries
+``reads``    reads from the views: cached responses and blocking queries
 ``api``      the endpoints, one directory for each subject
 ``console``  ``/v1/console`` and the web console
 ``server``   sockets and connections, and the steps of a request

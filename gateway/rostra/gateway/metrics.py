@@ -15,6 +15,6 @@ REQUESTS: Final = Counter("rostra_gateway_requests", "HTTP requests, by how they
 CONSOLE_STREAMS: Final = Gauge("rostra_gateway_console_streams", "Open streams of the web console")
 REFUSED: Final = Counter("rostra_gateway_refused", "Requests and connections refused because of a limit or invalid HTTP", ["why"])
 PAGES: Final = Counter("rostra_gateway_console_pages", "Pages of the web console")
-LATE_ANSWERS: Final = Counter("rostra_gateway_console_late_answers", "Pages sent without their initial data, because it took too long")
+LATE_RESPONSES: Final = Counter("rostra_gateway_console_late_answers", "Pages sent without their initial data, because it took too long")
 
 WAYS: Final = {way: REQUESTS.labels(way) for way in ("memo", "view", "catalog", "route")}

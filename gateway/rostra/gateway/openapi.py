@@ -15,9 +15,9 @@ from rostra.common.listener.rates import Operation
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import LARGE_BODY, TEXT_TYPE, Rated, Route, Table
 from rostra.gateway.console.parameters import KINDS, ORDERS, STATES
-from rostra.gateway.http.answer import VARY, Answer, json_answer
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import VARY, HttpResponse, json_response
 from rostra.version import VERSION
 
 HTML_TYPE: Final = "text/html"
@@ -178,7 +178,7 @@ def _query_parameter(name: str, route: Route) -> dict[str, Any]:
 
 
 def _responses(route: Route) -> dict[str, Any]:
-    """The responses by status. A test calls every route and compares its answers with these."""
+    """The responses by status. A test calls every route and compares its responses with these."""
     refusals = {**_REFUSALS, **route.refusals}
     if route.operation(b"") in (Operation.READ, Operation.WRITE):
         refusals[503] = "The server's rate limit is reached."
@@ -202,20 +202,20 @@ class Pages:
         route = partial(Route, "GET", permissions=NO_PERMISSIONS, rated=Rated.NEVER)
         return [
             route("/", "Lists the endpoints, as a web page. Browsers get the console if it is enabled.", partial(self.front, "."),
-                  answers=(HTML_TYPE,)),
+                  responses=(HTML_TYPE,)),
             route("/v1/openapi.json", "Describes the API.", self.openapi, takes_pretty=False),
-            route("/v1/openapi.html", "Lists the endpoints, as a web page.", partial(self.front, ".."), answers=(HTML_TYPE,)),
+            route("/v1/openapi.html", "Lists the endpoints, as a web page.", partial(self.front, ".."), responses=(HTML_TYPE,)),
         ]  # fmt: skip
 
-    async def openapi(self, _request: Request) -> Answer:
+    async def openapi(self, _request: Request) -> HttpResponse:
         """The first request makes the document: that takes tens of milliseconds, so a start does without, and the loop goes on."""
         if not self._document:
             routes = self._table.routes
             self._document = await asyncio.to_thread(lambda: indent_json(msgspec.json.encode(describe(routes, VERSION))))
-        return json_answer(self._document)
+        return json_response(self._document)
 
-    async def front(self, root: str, _request: Request) -> Answer:
-        return Answer(200, ((b"Content-Type", b"text/html; charset=utf-8"), VARY), _page(self._table.routes, VERSION, root))
+    async def front(self, root: str, _request: Request) -> HttpResponse:
+        return HttpResponse(200, ((b"Content-Type", b"text/html; charset=utf-8"), VARY), _page(self._table.routes, VERSION, root))
 
 
 def _page(routes: Sequence[Route], version: str, root: str) -> bytes:

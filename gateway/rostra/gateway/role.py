@@ -78,7 +78,7 @@ class GatewayRole:
         self.listener.rules.pages.origins = web_origins
         self.listener.rules.pages.read_only = read_only
         self._reads.query_slots.limit = limits.blocked_queries
-        self._reads.results.max_bytes = limits.answer_bytes
+        self._reads.results.max_bytes = limits.response_bytes
 
     async def start(self) -> None:
         """Opens the sockets. Raises an error that names the address if one cannot be bound."""
@@ -103,7 +103,7 @@ class GatewayRole:
             self.listener.forget_unused()
 
     def drain(self) -> None:
-        """Moves the clients to other replicas: each connection is closed after its next answer, and ``stop`` answers blocking queries."""
+        """Moves the clients to other replicas: each connection is closed after its next response, and ``stop`` answers blocking queries."""
         self._is_draining = self.listener.is_closing = True
 
     async def stop(self) -> None:

@@ -8,7 +8,7 @@ from rostra.common.net.listening import AS_MADE, Ownership
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Limits of the HTTP listener, for one client or for all together. Each text names the answer beyond the limit."""
+    """Limits of the HTTP listener, for one client or for all together. Each text names the response beyond the limit."""
 
     connections_per_client: int = 200
     """``limits.http_max_conns_per_client``. Further connections are answered 429 and closed. 0 means no limit, also for watches."""
@@ -32,13 +32,13 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     idle_timeout_s: float = 300.0
     """Time without a request on a keep-alive connection; then it is closed. Longer than the idle time of common client pools (90 s)."""
     write_timeout_s: float = 60.0
-    """Time in which a client reads nothing of its answer; then the connection is aborted."""
+    """Time in which a client reads nothing of its response; then the connection is aborted."""
     write_buffer_bytes: int = 64 * 1024
-    """Unsent bytes of answers at which no further requests of the client are read."""
+    """Unsent bytes of responses at which no further requests of the client are read."""
     blocked_queries: int = 20_000
     """Blocking queries that wait at one time, of all clients. Further ones are answered 429."""
-    answer_bytes: int = 64 * 1024 * 1024
-    """Bytes of answers kept for repeated requests. Beyond this, the oldest are dropped, and rendered again on request."""
+    response_bytes: int = 64 * 1024 * 1024
+    """Bytes of responses kept for repeated requests. Beyond this, the oldest are dropped, and rendered again on request."""
 
 
 class ConsoleSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -75,12 +75,12 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     node_name: str = ""
     """The node that ``near=_agent`` means."""
     acl_default_policy: str = "allow"
-    """Stated in every answer."""
+    """Stated in every response."""
     acl_report_only: bool = False
     is_secure_cluster: bool = False
     """The cluster admits its nodes, so a node stays a member until ``rostra node remove``."""
     pretty: bool = False
-    """Indent every answer, as Consul does with ``-dev``."""
+    """Indent every response, as Consul does with ``-dev``."""
     default_query_time_s: float = 300.0
     max_query_time_s: float = 600.0
     discovery_max_stale_s: float = 0.0

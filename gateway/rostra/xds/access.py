@@ -24,7 +24,8 @@ class Access:
         return LimitedReader(self._reader, self._callers, lambda: token or self._for_dns())
 
     def refusal(self, token: str, service: str) -> str:
-        """Why the token can find no instance of the service; empty if it can. The answer does not depend on whether the service exists."""
+        """Why the token can find no instance of the service; empty if it can. The response does not depend on whether the service
+        exists."""
         permissions = self._callers.permissions_now(token or self._for_dns())
         if permissions is None:
             return ""

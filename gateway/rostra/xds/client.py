@@ -25,8 +25,8 @@ NO_SERVER: Final = "this agent reaches no server with a leader, and does not kno
 class Client:
     """A stream: its session, and the assignments that it watches.
 
-    A gRPC client goes on to its next agent only if a stream fails before any answer (gRFC A57, A71). So a stream gets no answer, not even a
-    listener, until the endpoints of one of its names are known.
+    A gRPC client goes on to its next agent only if a stream fails before any response (gRFC A57, A71). So a stream gets no response, not
+    even a listener, until the endpoints of one of its names are known.
     """
 
     __slots__ = ("_assignments", "_error", "_has_ended", "_has_refused", "_is_served", "_names", "_news", "_token", "_watched", "session")

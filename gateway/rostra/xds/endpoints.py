@@ -47,7 +47,7 @@ class Instance(Struct, frozen=True):
 
 
 class Assignment(Struct, frozen=True):
-    """The answer for a name. ``unusable`` are the instances that were left out although they serve, each with the reason."""
+    """The response for a name. ``unusable`` are the instances that were left out although they serve, each with the reason."""
 
     resource: envoy.ClusterLoadAssignment
     unusable: Sequence[tuple[Instance, str]]

@@ -1,5 +1,5 @@
-"""The answers that never change: each name is a listener, whose calls all go to the cluster of the same name, whose endpoints come from the
-same stream.
+"""The responses that never change: each name is a listener, whose calls all go to the cluster of the same name, whose endpoints come from
+the same stream.
 
 Clients get them for every valid name, also if there is no such service. gRPC takes a missing listener for a slow control plane, and would
 wait 15 s before a call fails.

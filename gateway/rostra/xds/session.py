@@ -60,7 +60,7 @@ class Session:
         """Takes a request. Returns whether a response may be due or ``watched`` has changed. Raises ``BadRequest`` if it has too many
         names."""
         if request.type_url not in (LISTENER, CLUSTER, ENDPOINTS):
-            return False  # no answer of ours refers to another type
+            return False  # no response of ours refers to another type
         if request.HasField("node"):
             self.zone = request.node.locality.zone
         if len(request.resource_names) > MAX_NAMES:

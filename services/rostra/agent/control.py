@@ -17,7 +17,7 @@ from rostra.agent.context import ProcessContext
 from rostra.agent.departure import Consensus, RemovalRefused, hand_over, leave_raft, pass_on_vote
 from rostra.agent.host import host_facts
 from rostra.agent.node.node import Node
-from rostra.agent.node.own import LAST_ANSWER_S
+from rostra.agent.node.own import LAST_RESPONSE_S
 from rostra.agent.node.roster import tcp_address
 from rostra.common.access.operations import GossipOperation
 from rostra.common.files.disk_threads import on_disk
@@ -113,7 +113,7 @@ class Control:
         return self._is_committed_to_leave or self.node.own.is_leaving
 
     async def leave(self, *, is_for_all: bool = True) -> None:
-        """Leaves the cluster; further calls wait for the first. The process stops shortly after the callers have their answer. With
+        """Leaves the cluster; further calls wait for the first. The process stops shortly after the callers have their response. With
         ``is_for_all``, the node's other processes stop too, and the node stays out until it is told to join. A signal stops only its
         own process, and does so even if Raft refuses to remove the server. With ``is_for_all``, that raises ``RemovalRefused``."""
         if self._leaving is None:
@@ -150,7 +150,7 @@ class Control:
 
     async def _leave(self, is_for_all: bool) -> None:
         log.info("graceful leave started", extra={"node": self.identity.name})
-        stay_s = LAST_ANSWER_S
+        stay_s = LAST_RESPONSE_S
         try:
             alone = await self._is_alone()
             # Without a log there is nothing to drain, and a remaining catalog would remind a restarted gossip of its cluster.
@@ -166,7 +166,7 @@ class Control:
                 if told.missed:
                     log.warning("some processes of this node cannot be stopped from here", extra={"processes": told.missed_text})
             await self._leave_gossip(stays_out=is_for_all, keeps_cluster=is_member)
-            if stay_s != LAST_ANSWER_S:
+            if stay_s != LAST_RESPONSE_S:
                 log.info("draining: still answering current requests", extra={"seconds": stay_s})
         except RemovalRefused:
             self._leaving = None

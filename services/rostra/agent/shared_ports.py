@@ -19,7 +19,7 @@ from typing import Final
 from rostra.common.net.accepting import PAUSE_S
 from rostra.common.net.listening import Ownership, Ports, bind_path
 
-ANSWER_S: Final = 2.0
+RESPONSE_S: Final = 2.0
 _ANY: Final = "any"
 _YES: Final = b"y"
 _NO: Final = b"n"
@@ -90,15 +90,15 @@ class SharedPorts(Ports):
     def _ask(self, other: Path, name: str) -> tuple[bool, socket.socket | None]:
         """Whether the other process serves the address, and its socket if it can give that."""
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(ANSWER_S)
+            connection.settimeout(RESPONSE_S)
             try:
                 connection.connect(str(other))
                 connection.sendall(name.encode())
-                answer, descriptors, _, _ = socket.recv_fds(connection, 1, 1)
+                response, descriptors, _, _ = socket.recv_fds(connection, 1, 1)
             except OSError:  # it has ended
                 return False, None
         if not descriptors:
-            return answer == _YES, None
+            return response == _YES, None
         given = socket.socket(fileno=descriptors[0])
         if given.family != socket.AF_UNIX and not _is_in_own_network(given):
             given.close()
@@ -117,7 +117,7 @@ class SharedPorts(Ports):
                 time.sleep(PAUSE_S)  # no file descriptor is free
                 continue
             with connection, contextlib.suppress(OSError):
-                connection.settimeout(ANSWER_S)
+                connection.settimeout(RESPONSE_S)
                 self._answer(connection, connection.recv(4096).decode(errors="replace"))
 
     def _answer(self, connection: socket.socket, name: str) -> None:

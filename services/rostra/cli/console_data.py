@@ -25,23 +25,23 @@ def answers(api: Api, name: str, query: Mapping[str, str], doing: str, *, contin
     asked = {**query, "limit": str(MOST_ROWS)}
     while True:
         try:
-            answer = json.loads(api.ask("GET", f"/v1/console/{name}", doing, asked).body)
+            response = json.loads(api.ask("GET", f"/v1/console/{name}", doing, asked).body)
         except Refused as refused:
             if refused.code in _UNKNOWN_PATH:
                 raise Unavailable(f"Error {doing}: the agent is of a version without /v1/console/{name}; use rostra 0.2 or later") from None
             raise
-        yield answer
-        if not answer["next"]:
+        yield response
+        if not response["next"]:
             return
-        asked[continued_by] = str(answer["next"])
+        asked[continued_by] = str(response["next"])
 
 
-def limits(answer: Mapping[str, Any]) -> list[str]:
-    """Says why an answer may not be the whole truth; empty: no reason is known. An agent of version 0.2 has no field ``hidden``."""
+def limits(response: Mapping[str, Any]) -> list[str]:
+    """Says why a response may not be the whole truth; empty: no reason is known. An agent of version 0.2 has no field ``hidden``."""
     found = []
-    if hidden := answer.get("hidden"):
+    if hidden := response.get("hidden"):
         found.append(f"Results may be hidden: the token may not read all {' and '.join(f'{resource}s' for resource in hidden)}.")
-    if not answer.get("known_leader", True):
+    if not response.get("known_leader", True):
         found.append("Results may be old: the server that answered knows no leader.")
     return found
 

@@ -52,7 +52,7 @@ def commands() -> Iterator[CommandText]:
 
 
 def parser_of(command: str) -> Parser:
-    """The flags of a command of ``COMMANDS``: it is asked for help, and the answer is kept instead of shown."""
+    """The flags of a command of ``COMMANDS``: it is asked for help, and the response is kept instead of shown."""
     try:
         function_of(command)(["-h"])
     except HelpAsked as asked:

@@ -32,7 +32,7 @@ TIMEOUT_S = 60.0
 BLOCK_WAIT = "45s"
 """The default wait of a blocking query. With jitter and 7 s of waiting for a leader, it stays below the usual proxy timeout of 60 s."""
 BLOCK_TIMEOUT_S = 12 * 60.0
-"""For the answer of a blocking query: well above the 10 minutes, and a sixteenth more, that it may wait."""
+"""For the response of a blocking query: well above the 10 minutes, and a sixteenth more, that it may wait."""
 OVERLOAD_PAUSE_S = 0.25
 """Before a write is repeated that an overloaded cluster has refused."""
 OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
@@ -50,7 +50,7 @@ Query = Mapping[str, str | Sequence[str]]
 
 
 class Refused(RostraError):
-    """The agent answered, and not with success. ``code`` is the HTTP status, and ``reason`` the text of the answer."""
+    """The agent answered, and not with success. ``code`` is the HTTP status, and ``reason`` the text of the response."""
 
     def __init__(self, doing: str, code: int, body: str) -> None:
         reason = " ".join(body.split())
@@ -60,8 +60,8 @@ class Refused(RostraError):
         self.reason = reason
 
 
-class Answer:
-    """A whole answer. The names of the headers are in lower case."""
+class ApiResponse:
+    """A whole response. The names of the headers are in lower case."""
 
     def __init__(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
         self.status, self.headers, self.body = status, headers, body
@@ -79,7 +79,7 @@ class Api:
     ``doing`` completes the sentence "Error ..." of whatever goes wrong; one that begins with a capital letter is the whole sentence.
     ``path`` begins with ``/v1/`` and is escaped by ``path_of``.
     Raises ``Unavailable`` when the agent cannot be reached, ``Refused`` when it says no, ``BadRequest`` for flags that make no sense.
-    One line on standard error tells of an answer that permissions have emptied. With ``prints_lists``, also of one that may be incomplete.
+    One line on standard error tells of a response that permissions have emptied. With ``prints_lists``, also of one that may be incomplete.
     """
 
     def __init__(self, options: Namespace, environ: Mapping[str, str] = os.environ, *, prints_lists: bool = False) -> None:
@@ -125,14 +125,14 @@ class Api:
         """What the agent answers, decoded from JSON: a list or an object, empty where the agent says ``null``."""
         body = self.ask("GET", path, doing, query, hints=hints).body
         try:
-            answer = json.loads(body)
+            response = json.loads(body)
         except ValueError:
-            answer = body
-        if answer is None:
+            response = body
+        if response is None:
             return kind()
-        if not isinstance(answer, kind):
+        if not isinstance(response, kind):
             raise self._not_consul(doing)
-        return answer
+        return response
 
     def set(self, path: str, doing: str, query: Query, body: object) -> bool:
         """Asks for a change that depends on what is there; whether it was made."""
@@ -147,7 +147,7 @@ class Api:
         self._answer(method, path, doing, query, b"" if body is None else json.dumps(body).encode())
 
     def upload(self, path: str, doing: str, parts: Iterator[bytes], size: int | None, query: Query) -> Generator[bytes, None, None]:
-        """Puts a body part by part, of ``size`` bytes if that is known. Yields the answer as it comes, however long that takes."""
+        """Puts a body part by part, of ``size`` bytes if that is known. Yields the response as it comes, however long that takes."""
         with self._explained(doing), self._connect(timeout_s=None) as connection:
             yield from self._ask(connection, "PUT", path, doing, query, http_wire.Upload(parts, size)).parts()
 
@@ -164,18 +164,18 @@ class Api:
         query: Query | None = None,
         *,
         may_be_missing: bool = False,
-        check: Callable[[Answer], None] | None = None,
+        check: Callable[[ApiResponse], None] | None = None,
     ) -> tuple[int, Any]:
-        """A blocking query: the index of the answer, and the answer, once it is another than that of ``index`` or the wait has
-        passed. ``index`` 0 does not block. With ``may_be_missing``, the answer is ``None`` for what does not exist. ``check`` may
-        raise an error for an answer."""
+        """A blocking query: the index of the response, and the response, once it is another than that of ``index`` or the wait has
+        passed. ``index`` 0 does not block. With ``may_be_missing``, the response is ``None`` for what does not exist. ``check`` may
+        raise an error for a response."""
         asked = {"wait": BLOCK_WAIT, **(query or {}), "index": str(index)} if index else query
         accepted = (OK, NOT_FOUND) if may_be_missing else (OK,)
-        answer = self.ask("GET", path, doing, asked, accepted=accepted, timeout_s=BLOCK_TIMEOUT_S if index else TIMEOUT_S)
+        response = self.ask("GET", path, doing, asked, accepted=accepted, timeout_s=BLOCK_TIMEOUT_S if index else TIMEOUT_S)
         if check is not None:
-            check(answer)
+            check(response)
         try:
-            return int(answer.headers.get("x-consul-index", "0")), json.loads(answer.body) if answer.status == OK else None
+            return int(response.headers.get("x-consul-index", "0")), json.loads(response.body) if response.status == OK else None
         except ValueError:
             raise self._not_consul(doing) from None
 
@@ -190,25 +190,25 @@ class Api:
         accepted: Container[int] = (OK,),
         timeout_s: float = TIMEOUT_S,
         hints: bool = True,
-    ) -> Answer:
-        """Any request with its whole answer. Raises ``Refused`` for a status that is not among the ``accepted``. Warnings of the agent go
-        to standard error, and with ``hints`` a line about the first answer that is empty because the token may not read everything."""
+    ) -> ApiResponse:
+        """Any request with its whole response. Raises ``Refused`` for a status that is not among the ``accepted``. Warnings of the agent go
+        to standard error, and with ``hints`` a line about the first response that is empty because the token may not read everything."""
         end = time.monotonic() + timeout_s
         while True:
             try:
                 with self._explained(doing), self._connect(timeout_s) as connection:
                     response = self._ask(connection, method, path, doing, query, body, accepted)
-                    answer = Answer(response.status, response.headers, response.read())
+                    reply = ApiResponse(response.status, response.headers, response.read())
                 break
             except Refused as error:
                 if error.reason != OVERLOADED or time.monotonic() >= end:
                     raise
                 time.sleep(OVERLOAD_PAUSE_S)
-        if hints and answer.body.strip() in EMPTY:
-            self._hint_if_filtered(answer.headers)
-        if warning := answer.headers.get("x-rostra-warning"):
+        if hints and reply.body.strip() in EMPTY:
+            self._hint_if_filtered(reply.headers)
+        if warning := reply.headers.get("x-rostra-warning"):
             complain(f"Warning: {warning}")
-        return answer
+        return reply
 
     def _hint_if_filtered(self, headers: Mapping[str, str]) -> None:
         if not self._read_hinted and headers.get(FILTERED_HEADER) == "true":

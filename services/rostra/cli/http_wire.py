@@ -17,7 +17,7 @@ PART_SIZE_MAX = 65536
 
 
 class NotHttp(Exception):
-    """The other side does not speak HTTP/1.1, or stopped in the middle of an answer."""
+    """The other side does not speak HTTP/1.1, or stopped in the middle of a response."""
 
 
 class Response:
@@ -80,7 +80,7 @@ class Connection:
         head = "".join([f"{method} {target} HTTP/1.1\r\n", *(f"{name}: {value}\r\n" for name, value in fields.items()), "\r\n"])
         self._sock.sendall(head.encode(errors="surrogateescape") + (body if isinstance(body, bytes) else b""))
         if isinstance(body, Upload):
-            with suppress(ConnectionError):  # an agent that refuses the body closes the connection; its answer has the reason
+            with suppress(ConnectionError):  # an agent that refuses the body closes the connection; its response has the reason
                 for part in body.parts:
                     self._sock.sendall(b"%x\r\n%b\r\n" % (len(part), part) if in_chunks else part)
                 if in_chunks:

@@ -57,11 +57,11 @@ class Agent:
     @checked
     async def services(self, *, timeout: float | None = None) -> dict[str, Service]:
         """The instances of this node by ID, without their checks."""
-        answer = await self._http.ask("GET", path_of("agent", "services"), timeout=timeout)
-        return {service.id: service for service in answer.each(Service.from_json)}
+        response = await self._http.ask("GET", path_of("agent", "services"), timeout=timeout)
+        return {service.id: service for service in response.each(Service.from_json)}
 
     @checked
     async def checks(self, *, timeout: float | None = None) -> dict[str, CheckResult]:
         """The checks of this node by ID."""
-        answer = await self._http.ask("GET", path_of("agent", "checks"), timeout=timeout)
-        return {check.id: check for check in answer.each(CheckResult.from_json)}
+        response = await self._http.ask("GET", path_of("agent", "checks"), timeout=timeout)
+        return {check.id: check for check in response.each(CheckResult.from_json)}

@@ -16,11 +16,11 @@ class Catalog:
     @checked
     async def services(self, *, timeout: float | None = None) -> dict[str, tuple[str, ...]]:
         """The names of all services, each with the tags of its instances."""
-        answer = await self._http.ask("GET", path_of("catalog", "services"), timeout=timeout)
-        return answer.parsed(lambda services: {name: tuple(tags) for name, tags in services.items()})
+        response = await self._http.ask("GET", path_of("catalog", "services"), timeout=timeout)
+        return response.parsed(lambda services: {name: tuple(tags) for name, tags in services.items()})
 
     @checked
     async def nodes(self, *, timeout: float | None = None) -> tuple[Node, ...]:
         """All nodes, by name."""
-        answer = await self._http.ask("GET", path_of("catalog", "nodes"), timeout=timeout)
-        return answer.each(Node.from_json)
+        response = await self._http.ask("GET", path_of("catalog", "nodes"), timeout=timeout)
+        return response.each(Node.from_json)

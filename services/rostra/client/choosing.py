@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import TypeAlias
 
-from rostra.client.connection import Answer
+from rostra.client.connection import RawResponse
 from rostra.client.errors import NotFound
 from rostra.client.following import Copies, Copy
 from rostra.client.http import Http, path_of
@@ -24,7 +24,7 @@ def watch_service(http: Http, service: str, tag: str) -> Watcher:
     return Watcher(http, path_of("health", "service", service), {"tag": tag} if tag else {})
 
 
-def instances_in(answer: Answer, *, only_healthy: bool) -> tuple[Instance, ...]:
+def instances_in(answer: RawResponse, *, only_healthy: bool) -> tuple[Instance, ...]:
     return tuple(instance for instance in answer.each(Instance.from_json) if not only_healthy or instance.status != CRITICAL)
 
 
@@ -92,9 +92,9 @@ class _List:
     is_filtered: bool
 
     @classmethod
-    def of(cls, answer: Answer) -> _List:
-        instances = instances_in(answer, only_healthy=True)
-        return cls(instances, _summed_weights(instances), answer.is_filtered)
+    def of(cls, response: RawResponse) -> _List:
+        instances = instances_in(response, only_healthy=True)
+        return cls(instances, _summed_weights(instances), response.is_filtered)
 
     def __bool__(self) -> bool:
         return bool(self.instances)

@@ -1,4 +1,4 @@
-"""One connection to an agent: as much of HTTP/1.1 (RFC 9112) as a client needs that sends whole requests and reads whole answers."""
+"""One connection to an agent: as much of HTTP/1.1 (RFC 9112) as a client needs that sends whole requests and reads whole responses."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Value = TypeVar("Value")
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class RawResponse:
     """The names of the headers are in lower case."""
 
     status: int
@@ -87,7 +87,7 @@ class Connection:
         return self._is_kept and not self._reader.at_eof() and not self._writer.is_closing()
 
     def close(self) -> None:
-        """At once: no answer is awaited, nor the end of TLS."""
+        """At once: no response is awaited, nor the end of TLS."""
         self._is_kept = False
         _ALL.pop(id(self), None)
         self._writer.transport.abort()
@@ -98,8 +98,8 @@ class Connection:
         if not self._writer.is_closing() and (inherited := self._writer.get_extra_info("socket")) is not None:
             forks.disconnect(inherited.fileno(), self)
 
-    async def exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes, answer_size_max: int) -> Answer:
-        """Sends the request and returns its whole answer."""
+    async def exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes, answer_size_max: int) -> RawResponse:
+        """Sends the request and returns its whole response."""
         fields = dict(headers)
         if method != "GET":
             fields["Content-Length"] = str(len(body))
@@ -114,7 +114,7 @@ class Connection:
         while status < 200:  # an interim answer (RFC 9110, section 15.2)
             status, found = await self._head()
         self._is_kept = found.get("connection", "").lower() != "close"
-        return Answer(status, found, await self._body(status, found, answer_size_max))
+        return RawResponse(status, found, await self._body(status, found, answer_size_max))
 
     async def _head(self) -> tuple[int, dict[str, str]]:
         try:

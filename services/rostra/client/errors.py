@@ -7,7 +7,7 @@ ClientError
         Forbidden           the token lacks a right
         NotFound            there is no such thing
         Conflict            the history of keys does not reach back so far, or a rollback cannot go on
-    BadAnswer               the answer is not one of Consul's API, or too large
+    BadAnswer               the response is not one of Consul's API, or too large
     BadSetting              an address, a file or an argument makes no sense (also a ``ValueError``)
     LockTaken               somebody else held the lock for as long as the caller wanted to wait
     LockLost                the lock or the leadership was lost before it was given back

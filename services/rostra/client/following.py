@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from typing import Final, Generic, TypeVar
 
-from rostra.client.connection import Answer
+from rostra.client.connection import RawResponse
 from rostra.client.errors import ClientError, Forbidden, NotReachable
 from rostra.client.watching import Watcher
 
@@ -80,14 +80,14 @@ class Copies(Generic[Name, Value]):
 
 
 class Copy(Generic[Value]):
-    """What ``parse`` makes of the last answer. An empty value must be false. ``title`` is for messages. ``complete`` gets the last value
+    """What ``parse`` makes of the last response. An empty value must be false. ``title`` is for messages. ``complete`` gets the last value
     and the new one, and returns the one to keep."""
 
     def __init__(
         self,
         title: str,
         watcher: Watcher,
-        parse: Callable[[Answer], Value],
+        parse: Callable[[RawResponse], Value],
         complete: Callable[[Value | None, Value], Awaitable[Value]] | None = None,
     ) -> None:
         self.watcher = watcher

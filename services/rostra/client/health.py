@@ -25,8 +25,8 @@ class Health:
     ) -> tuple[Instance, ...]:
         """The current instances, empty if there are none. A ``stale`` read needs no leader, and may be outdated."""
         query = ({"tag": tag} if tag else {}) | ({"stale": ""} if stale else {})
-        answer = await self._http.ask("GET", path_of("health", "service", service), query, timeout=timeout)
-        return instances_in(answer, only_healthy=only_healthy)
+        response = await self._http.ask("GET", path_of("health", "service", service), query, timeout=timeout)
+        return instances_in(response, only_healthy=only_healthy)
 
     @checked
     async def choose(self, service: str, *, tag: str = "", timeout: float | None = None) -> Instance:
@@ -52,15 +52,15 @@ class Health:
         watcher = watch_service(self._http, service, tag)
         last: dict[tuple[str, str], Instance] | None = None
         while True:
-            answer = await watcher.next()
-            now = {instance.identity: instance for instance in instances_in(answer, only_healthy=only_healthy)}
+            response = await watcher.next()
+            now = {instance.identity: instance for instance in instances_in(response, only_healthy=only_healthy)}
             if now != last:
                 added, updated, removed = difference(last or {}, now)
                 last = now
-                yield ServiceChange(tuple(now.values()), added, updated, removed, answer.index)
+                yield ServiceChange(tuple(now.values()), added, updated, removed, response.index)
 
     @checked
     async def checks(self, service: str, *, timeout: float | None = None) -> tuple[CheckResult, ...]:
         """The checks of all instances of the service, without those of their nodes."""
-        answer = await self._http.ask("GET", path_of("health", "checks", service), timeout=timeout)
-        return answer.each(CheckResult.from_json)
+        response = await self._http.ask("GET", path_of("health", "checks", service), timeout=timeout)
+        return response.each(CheckResult.from_json)

@@ -1,6 +1,6 @@
 """The history of keys and its rollback, for the client and the commands (docs/reference/key-history.md).
 
-Nothing is sent here. A ``Dialogue`` yields requests and gets their answers, so that a caller with or without an event loop can run it.
+Nothing is sent here. A ``Dialogue`` yields requests and gets their responses, so that a caller with or without an event loop can run it.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ ACCEPTED: Final = (200, 404, 409, 501)
 
 Result = TypeVar("Result")
 Dialogue: TypeAlias = Generator[tuple[str, str, Mapping[str, str], bytes], Any, Result]
-"""Yields method, path, query and body. Gets an answer with ``status``, ``headers`` and ``body``."""
+"""Yields method, path, query and body. Gets a response with ``status``, ``headers`` and ``body``."""
 
 
 def ask(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
-    """The answer of a route for history."""
-    answer = yield method, path, query, b""
-    if answer.status == 409:
-        raise Conflict(answer.body.decode(errors="replace").strip(), answer.status)
-    if answer.status != 200:
-        raise Refused("the history of keys needs rostra 0.4 or later, on the agent and on all servers", answer.status)
-    return answer
+    """The response of a route for history."""
+    response = yield method, path, query, b""
+    if response.status == 409:
+        raise Conflict(response.body.decode(errors="replace").strip(), response.status)
+    if response.status != 200:
+        raise Refused("the history of keys needs rostra 0.4 or later, on the agent and on all servers", response.status)
+    return response
 
 
 def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
@@ -46,23 +46,23 @@ def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tupl
     path, asked = f"/v1/kv-history/{quote(key)}", {**query, **({"recurse": ""} if recurse else {})}
     pages: list[dict[str, Any]] = []
     while not pages or pages[-1]["Next"]:
-        answer = yield from ask("GET", path, {**asked, "page": pages[-1]["Next"]} if pages else asked)
-        pages.append(json.loads(answer.body))
+        response = yield from ask("GET", path, {**asked, "page": pages[-1]["Next"]} if pages else asked)
+        pages.append(json.loads(response.body))
         if not pages[-1]["Enabled"]:
             raise Conflict(f'no prefix with a history covers "{key}"; rostra kv history list shows the prefixes', 409)
     shortest = max(pages, key=lambda page: page["CompleteFrom"])
-    return {**shortest, "Next": "", "Versions": [each for page in pages for each in page["Versions"]]}, answer.headers
+    return {**shortest, "Next": "", "Versions": [each for page in pages for each in page["Versions"]]}, response.headers
 
 
 def entries(key: str, recurse: bool, at: Moment | None) -> Dialogue[tuple[list[Entry], Mapping[str, str]]]:
-    """The keys at that moment, or now, and the headers of the answer."""
+    """The keys at that moment, or now, and the headers of the response."""
     if at is not None:
         past, headers = yield from _past(key, recurse, at)
         return _entries(past), headers
-    answer = yield "GET", f"/v1/kv/{quote(key)}", {"recurse": ""} if recurse else {}, b""
-    found = map(Entry.from_json, [] if answer.status == 404 else json.loads(answer.body))
+    response = yield "GET", f"/v1/kv/{quote(key)}", {"recurse": ""} if recurse else {}, b""
+    found = map(Entry.from_json, [] if response.status == 404 else json.loads(response.body))
     # If a//b has no keys, the agent answers with those of a/b. A rollback would delete them.
-    return [entry for entry in found if entry.key.startswith(key)], answer.headers
+    return [entry for entry in found if entry.key.startswith(key)], response.headers
 
 
 def _past(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
@@ -185,8 +185,8 @@ def apply(steps: Sequence[Batch], number: int) -> Dialogue[None]:
     writes, body = steps[number]
     if len(body) > BODY_SIZE_MAX:
         (write,) = writes
-        answer = yield "PUT", f"/v1/kv/{quote(write.key)}", {"cas": str(write.cas), "flags": str(write.flags)}, write.value
-        errors: Any = None if json.loads(answer.body) is True else [{"OpIndex": 0, "What": STALE}]
+        response = yield "PUT", f"/v1/kv/{quote(write.key)}", {"cas": str(write.cas), "flags": str(write.flags)}, write.value
+        errors: Any = None if json.loads(response.body) is True else [{"OpIndex": 0, "What": STALE}]
     else:
         errors = json.loads((yield "PUT", "/v1/txn", {}, body).body)["Errors"]
     if errors:

@@ -1,6 +1,6 @@
 """Requests to the agent, with time limits, and what is tried again.
 
-A lost connection, and an answer that says that the cluster has no leader just now, are tried again until the time of the call is over. A
+A lost connection, and a response that says that the cluster has no leader just now, are tried again until the time of the call is over. A
 write that must not be done twice (``is_repeatable=False``) is only tried again if the agent cannot have done it.
 """
 
@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from urllib.parse import quote, urlencode
 
 from rostra.client import forks
-from rostra.client.connection import Answer, Connection
+from rostra.client.connection import Connection, RawResponse
 from rostra.client.errors import BadSetting, ClientError, Forbidden, NotFound, NotReachable, OutcomeUnknown, Refused
 from rostra.client.pool import Pool
 from rostra.client.settings import Settings
@@ -31,7 +31,7 @@ QUEUE_FULL: Final = "too many writes are waiting"
 QUEUE_PAUSE_MAX_S: Final = 0.25
 """A full write queue frees places continuously, and a write that gets one needs several seconds of its timeout to wait there."""
 UNANSWERED: Final = frozenset({502, 504})
-"""A load balancer has passed the request on, and got no answer."""
+"""A load balancer has passed the request on, and got no response."""
 UNDONE: Final = (
     "No cluster leader", "No known Consul servers", "failed to get conn", "rpc error getting client",
     "No known servers", "no catalog answers", "no catalog has answered",
@@ -40,7 +40,7 @@ UNDONE: Final = (
 """Texts of an agent with the status 500 if it had nobody to send the request to, or does not know its own node yet. Other such texts
 are about the request itself."""
 UNKNOWN: Final = ("leadership lost", "EOF", "connection reset", "i/o timeout", "may or may not have been applied")
-"""If it sent the request on and got no answer."""
+"""If it sent the request on and got no response."""
 REFUSALS: Final = {403: Forbidden, 404: NotFound}
 REASON_SIZE_MAX: Final = 500
 WARNINGS_MAX: Final = 100
@@ -59,7 +59,7 @@ class _Call:
     may_be_done: bool = False
     failure: str = "no connection in time"
     last_error: str = ""
-    """The last error that the agent has answered. A later try may end without an answer."""
+    """The last error that the agent has answered. A later try may end without a response."""
 
     @property
     def name(self) -> str:
@@ -106,8 +106,8 @@ class Http:
         is_blocking: bool = False,
         warns: bool = True,
         accepted: Container[int] = (200,),
-    ) -> Answer:
-        """The answer, if its status is among the ``accepted``; else raises what ``rostra.client.errors`` says. ``path`` is made by
+    ) -> RawResponse:
+        """The response, if its status is among the ``accepted``; else raises what ``rostra.client.errors`` says. ``path`` is made by
         ``path_of`` or ``path_of_key``. ``timeout`` is for all tries together. A blocking query is tried once: after a lost connection, its
         index may mean nothing to the agent. ``warns``: of a list that permissions have filtered, once for each path."""
         scope = {"dc": self._settings.datacenter} if self._settings.datacenter else {}
@@ -116,21 +116,21 @@ class Http:
         pause = PAUSE_MIN_S
         try:
             async with asyncio.timeout(self.timeout if timeout is None else timeout):
-                while (answer := await self._try(call, is_blocking)) is None:
+                while (response := await self._try(call, is_blocking)) is None:
                     if is_blocking or (call.may_be_done and not is_repeatable):
                         raise self._failed(call)
                     await asyncio.sleep(random.uniform(pause / 2, pause))
                     pause = min(2 * pause, QUEUE_PAUSE_MAX_S if QUEUE_FULL in call.failure else PAUSE_MAX_S)
         except TimeoutError:
             raise self._failed(call) from None
-        if warns and answer.is_filtered and call.name not in self._warned_of and len(self._warned_of) < WARNINGS_MAX:
+        if warns and response.is_filtered and call.name not in self._warned_of and len(self._warned_of) < WARNINGS_MAX:
             self._warned_of.add(call.name)
             log.warning("%s: results may be hidden: the token may not read all of them", call.name)
-        if answer.status in accepted:
-            return answer
-        raise _refusal(call, answer)
+        if response.status in accepted:
+            return response
+        raise _refusal(call, response)
 
-    async def _try(self, call: _Call, is_blocking: bool) -> Answer | None:
+    async def _try(self, call: _Call, is_blocking: bool) -> RawResponse | None:
         """None if another try may end differently."""
         was_maybe_done = call.may_be_done
         try:
@@ -138,24 +138,24 @@ class Http:
                 call.may_be_done, call.failure = True, "no answer in time"
                 token = self._token
                 headers = self._settings.headers(token)
-                answer = await connection.exchange(call.method, call.target, headers, call.body, self._settings.answer_size_max)
-                if answer.status == 400:
+                response = await connection.exchange(call.method, call.target, headers, call.body, self._settings.answer_size_max)
+                if response.status == 400:
                     self.local_address = connection.local_address
         except ssl.SSLCertVerificationError as error:
             raise NotReachable(f"{call.name}: {self._agent.url}: wrong certificate: {error.verify_message}") from error
         except (OSError, EOFError) as error:
             call.failure = _in_words(error)
             return None
-        if answer.status < 400:
-            return answer
-        text = _text(answer)
-        is_undone = answer.status in OVERLOADED or (answer.status == 500 and any(part in text for part in UNDONE))
-        is_unknown = answer.status in UNANSWERED or (answer.status == 500 and any(part in text for part in UNKNOWN))
-        if is_undone or (answer.status == 403 and self._has_new_token(token)):
+        if response.status < 400:
+            return response
+        text = _text(response)
+        is_undone = response.status in OVERLOADED or (response.status == 500 and any(part in text for part in UNDONE))
+        is_unknown = response.status in UNANSWERED or (response.status == 500 and any(part in text for part in UNKNOWN))
+        if is_undone or (response.status == 403 and self._has_new_token(token)):
             call.may_be_done = was_maybe_done
         elif not is_unknown:
-            return answer
-        call.failure = call.last_error = f"{answer.status} {text}"
+            return response
+        call.failure = call.last_error = f"{response.status} {text}"
         return None
 
     def _connections(self) -> Pool:
@@ -200,12 +200,12 @@ def _in_words(error: OSError | EOFError) -> str:
     return str(error) or type(error).__name__
 
 
-def _refusal(call: _Call, answer: Answer) -> Refused:
-    text = _text(answer) or "refused without a reason"
-    if answer.status in (301, 307):
+def _refusal(call: _Call, response: RawResponse) -> Refused:
+    text = _text(response) or "refused without a reason"
+    if response.status in (301, 307):
         text = "the agent does not accept this name: it has empty parts or dots between its slashes"
-    return REFUSALS.get(answer.status, Refused)(f"{call.name}: {answer.status} {text}", answer.status)
+    return REFUSALS.get(response.status, Refused)(f"{call.name}: {response.status} {text}", response.status)
 
 
-def _text(answer: Answer) -> str:
-    return " ".join(answer.body[:REASON_SIZE_MAX].decode(errors="replace").split())
+def _text(response: RawResponse) -> str:
+    return " ".join(response.body[:REASON_SIZE_MAX].decode(errors="replace").split())

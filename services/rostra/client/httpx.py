@@ -274,7 +274,7 @@ class _Response(httpx.Response):
     """Sends the request again if the body breaks off while it is read as a whole.
 
     A transport cannot know whether its caller streams, so it must not read ahead. httpx calls ``read`` for those that do not. By then it
-    has acted on the status, so only an answer with the same status can take the place of this one."""
+    has acted on the status, so only a response with the same status can take the place of this one."""
 
     def __init__(self, head: httpx.Response, attempt: _Try, send: Callable[[], httpx.Response | Awaitable[httpx.Response]]) -> None:
         super().__init__(head.status_code, headers=head.headers, stream=head.stream, extensions=head.extensions)

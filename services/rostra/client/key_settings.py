@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeAlias
 
-from rostra.client.connection import Answer
+from rostra.client.connection import RawResponse
 from rostra.client.errors import Forbidden
 from rostra.client.following import Copies, Copy
 from rostra.client.http import Http, path_of_key
@@ -46,10 +46,10 @@ def settings_copies(http: Http) -> SettingsCopies:
     return Copies(begin)
 
 
-def _parse(prefix: str, answer: Answer) -> SettingValues:
-    entries = (entry for entry in answer.each(Entry.from_json) if entry.value or not entry.key.endswith("/"))  # no folders
+def _parse(prefix: str, response: RawResponse) -> SettingValues:
+    entries = (entry for entry in response.each(Entry.from_json) if entry.value or not entry.key.endswith("/"))  # no folders
     by_name = {_relative(prefix, entry.key): entry.value.decode(errors="surrogateescape") for entry in entries}
-    return SettingValues(by_name, answer.is_filtered)
+    return SettingValues(by_name, response.is_filtered)
 
 
 def _relative(prefix: str, key: str) -> str:

@@ -35,14 +35,14 @@ class Keys:
         if at is not None:
             found, _ = await self._run(history.entries(key, False, at), timeout, stale)
             return next(iter(found), None)
-        answer = await self._http.ask("GET", _path(key), _query(stale), timeout=timeout, accepted=(200, 404))
-        return next(iter(answer.each(Entry.from_json)), None)
+        response = await self._http.ask("GET", _path(key), _query(stale), timeout=timeout, accepted=(200, 404))
+        return next(iter(response.each(Entry.from_json)), None)
 
     @checked
     async def list(self, prefix: str, *, stale: bool = False, timeout: float | None = None) -> tuple[Entry, ...]:
         """All keys with the prefix, in order."""
-        answer = await self._http.ask("GET", path_of_key(prefix), _query(stale, recurse=""), timeout=timeout, accepted=(200, 404))
-        return answer.each(Entry.from_json)
+        response = await self._http.ask("GET", path_of_key(prefix), _query(stale, recurse=""), timeout=timeout, accepted=(200, 404))
+        return response.each(Entry.from_json)
 
     @checked
     async def settings(self, prefix: str, *, strict: bool = False, timeout: float | None = None) -> KnownSettings:
@@ -110,12 +110,12 @@ class Keys:
         watcher = Watcher(self._http, path_of_key(prefix), _query(stale, recurse=""))
         last: dict[str, Entry] | None = None
         while True:
-            answer = await watcher.next()
-            now = {entry.key: entry for entry in answer.each(Entry.from_json)}
+            response = await watcher.next()
+            now = {entry.key: entry for entry in response.each(Entry.from_json)}
             if now != last:
                 added, updated, removed = difference(last or {}, now)
                 last = now
-                yield KeyChange(tuple(now.values()), added, updated, removed, answer.index)
+                yield KeyChange(tuple(now.values()), added, updated, removed, response.index)
 
     @checked
     async def watch_one(self, key: str, *, stale: bool = False) -> AsyncIterator[Entry | None]:
@@ -126,15 +126,15 @@ class Keys:
 
     async def _run(self, dialogue: Dialogue[Result], timeout: float | None, stale: bool = False) -> Result:
         """``timeout`` is for each request."""
-        answer = None
+        response = None
         while True:
             try:
-                method, path, query, body = dialogue.send(answer)
+                method, path, query, body = dialogue.send(response)
             except StopIteration as end:
                 return cast(Result, end.value)
             except (LookupError, TypeError, json.JSONDecodeError) as error:
                 raise BadAnswer(f"the answer is not one of rostra's HTTP API: {error!r}") from None
-            answer = await self._http.ask(
+            response = await self._http.ask(
                 method, path, _query(stale, **query), body, timeout=timeout, is_repeatable=method == "GET", accepted=history.ACCEPTED
             )
 
@@ -143,8 +143,8 @@ class Keys:
     ) -> bool:
         if not isinstance(expected, Anything):
             query["cas"] = str(expected.index if expected else 0)
-        answer = await self._http.ask(method, _path(key), query, value, timeout=timeout, is_repeatable="cas" not in query)
-        return answer.json() is True
+        response = await self._http.ask(method, _path(key), query, value, timeout=timeout, is_repeatable="cas" not in query)
+        return response.json() is True
 
 
 def _query(stale: bool, **more: str) -> dict[str, str]:

@@ -6,7 +6,7 @@ renewal was sent; the cluster gives it to others only later. https://developer.h
 The session depends on no check, so it outlasts a failed agent. It still ends at once if the agent leaves the cluster, and then the holder
 cannot be told. The lock delay covers this case: the holder gives up before it is over.
 
-A caller that gives up first waits for the answer to a write that is on its way. Otherwise the release could overtake the acquire, and the
+A caller that gives up first waits for the response to a write that is on its way. Otherwise the release could overtake the acquire, and the
 end of the session would begin a lock delay.
 """
 
@@ -37,7 +37,7 @@ USUAL_DELAY_S: Final = 15.0
 MAX_DELAY_S: Final = 60.0
 """The longest lock delay that rostra and Consul apply."""
 RETRY_S: Final = 1.0
-ANSWER_S: Final = 10.0
+RESPONSE_S: Final = 10.0
 """For one request while a lock is taken, held or given back. Above the 7 s that an agent waits for a leader, so that the outcome of a write
 is known."""
 LOST_S: Final = 0.5
@@ -211,7 +211,7 @@ class Lock:
             is_first_try = asked <= self._renewed_at
             asked = self._clock()
             if is_first_try:  # after a blocked event loop, this try may still find the session alive
-                end = max(self._renewed_at + self._lease, asked + ANSWER_S)
+                end = max(self._renewed_at + self._lease, asked + RESPONSE_S)
                 deadline.reschedule(min(end, self._renewed_at + self._ttl))
             try:
                 await self._renew_if_older(0.0)
@@ -242,15 +242,15 @@ class Lock:
         wait = min(wait, WAIT_S)
         blocking = {"index": str(self._index), "wait": duration(wait)} if self._index and wait else {}
         query = {"consistent": "", **blocking}
-        timeout = wait + ANSWER_S
-        answer = await self._http.ask("GET", path_of_key(self.key), query, is_blocking=True, timeout=timeout, accepted=(200, 404))
-        self._index = answer.index if answer.index >= self._index else 0
-        self._entry = next(iter(answer.each(Entry.from_json)), None)
+        timeout = wait + RESPONSE_S
+        response = await self._http.ask("GET", path_of_key(self.key), query, is_blocking=True, timeout=timeout, accepted=(200, 404))
+        self._index = response.index if response.index >= self._index else 0
+        self._entry = next(iter(response.each(Entry.from_json)), None)
 
     async def _put(self, action: str) -> None:
         """Acquires or releases the key."""
         query = {action: self._session, "flags": str(FLAGS)}
-        await self._http.ask("PUT", path_of_key(self.key), query, self._value, timeout=ANSWER_S)
+        await self._http.ask("PUT", path_of_key(self.key), query, self._value, timeout=RESPONSE_S)
 
     async def _pause(self) -> None:
         self._index = 0
@@ -275,11 +275,11 @@ class Lock:
         with suppress(ClientError):
             if session and not self._was_lost:
                 cas = {"cas": str(entry.index)} if entry and entry.session == session else {}
-                is_gone = cas and (await self._http.ask("DELETE", path_of_key(self.key), cas, timeout=ANSWER_S)).json()
+                is_gone = cas and (await self._http.ask("DELETE", path_of_key(self.key), cas, timeout=RESPONSE_S)).json()
                 if not is_gone:  # somebody else wrote the key, or it is not certain that it is held
                     await self._put("release")
             if session:
-                await self._sessions.end(session, timeout=LOST_S if self._was_lost else ANSWER_S)
+                await self._sessions.end(session, timeout=LOST_S if self._was_lost else RESPONSE_S)
         self._is_over.set()
         self._session, self._entry, self._taking, self._holding = "", None, None, None
 
@@ -289,8 +289,8 @@ class Election(Lock):
 
     async def leader(self) -> bytes | None:
         """The value of the leader; None if there is none. The caller does not need to be a candidate."""
-        answer = await self._http.ask("GET", path_of_key(self.key), accepted=(200, 404))
-        entry = next(iter(answer.each(Entry.from_json)), None)
+        response = await self._http.ask("GET", path_of_key(self.key), accepted=(200, 404))
+        entry = next(iter(response.each(Entry.from_json)), None)
         return entry.value if entry is not None and entry.session else None
 
 

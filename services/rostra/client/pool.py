@@ -1,4 +1,4 @@
-"""Connections that are kept after an answer and used again. A pool belongs to one event loop."""
+"""Connections that are kept after a response and used again. A pool belongs to one event loop."""
 
 from __future__ import annotations
 

@@ -12,8 +12,8 @@ from rostra.client.values import duration
 
 async def create_session(http: Http, body: Mapping[str, object], timeout: float | None = None) -> str:
     """Returns the ID of a new session with these fields."""
-    answer = await http.ask("PUT", path_of("session", "create"), body=json.dumps(body).encode(), timeout=timeout)
-    return answer.parsed(lambda session: str(session["ID"]))
+    response = await http.ask("PUT", path_of("session", "create"), body=json.dumps(body).encode(), timeout=timeout)
+    return response.parsed(lambda session: str(session["ID"]))
 
 
 class Sessions:

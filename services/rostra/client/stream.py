@@ -46,7 +46,7 @@ ROUNDS: Final = 10
 PUNCTUAL: Final = 0.8
 """The part of the time until the next report is due after which it is sent."""
 LEAVE_S: Final = 2.0
-"""How long the end of a registration may take. Without an answer, the program is removed after the grace period."""
+"""How long the end of a registration may take. Without a response, the program is removed after the grace period."""
 
 
 @checked

@@ -105,16 +105,16 @@ class Connection:
         try:
             async with asyncio.timeout(self._patience_s):
                 await self._call.write(request)
-                answer = await self._call.read()
+                response = await self._call.read()
         except TimeoutError:
             raise NotReachable(f"{self._settings.address}: no answer in time") from None
         except aio.AioRpcError as error:
             raise self._error(error.code(), error.details()) from None
         except asyncio.InvalidStateError:  # the stream had ended before
             raise self._error(await self._call.code(), await self._call.details()) from None
-        if answer is aio.EOF:
+        if response is aio.EOF:
             raise NotReachable(f"{self._settings.address}: the server ended the stream")
-        return float(answer.next_within_ms) / 1000
+        return float(response.next_within_ms) / 1000
 
     def _error(self, code: grpc.StatusCode, details: str | None) -> ClientError:
         text = f"{self._settings.address}: {details or code.name}"

@@ -13,15 +13,15 @@ from collections.abc import Hashable, Mapping
 from functools import partial
 from typing import Final, TypeVar
 
-from rostra.client.connection import Answer
+from rostra.client.connection import RawResponse
 from rostra.client.errors import NotReachable, Refused
 from rostra.client.http import Http, Query
 
 WAIT_S: Final = 45.0
 """How long a query waits for a change, and up to a sixteenth more. In a cluster that was restored from a backup, a real Consul may hide a
 change for as long. Even with 7 s of waiting for a leader, a query stays below the usual proxy timeout of 60 s."""
-ANSWER_S: Final = 10.0
-"""Without an answer so long after the wait, the connection counts as lost."""
+RESPONSE_S: Final = 10.0
+"""Without a response so long after the wait, the connection counts as lost."""
 QUICK_S: Final = 1.0
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 2.0
 """Before the next query after an error, or after a quick answer without a change. It doubles each time."""
@@ -33,7 +33,7 @@ log = logging.getLogger("rostra.client")
 
 
 class Watcher:
-    """The answers to one read. Between two calls of ``next``, no connection is in use. ``warns`` is as in ``Http.ask``."""
+    """The responses to one read. Between two calls of ``next``, no connection is in use. ``warns`` is as in ``Http.ask``."""
 
     def __init__(self, http: Http, path: str, query: Query | None = None, *, warns: bool = True) -> None:
         self._ask_agent = partial(http.ask, "GET", path, is_blocking=True, warns=warns, accepted=(200, 404))
@@ -45,36 +45,36 @@ class Watcher:
         self.failure = ""
         """Why it did not."""
 
-    async def next(self, wait: float = WAIT_S) -> Answer:
-        """The answer now, and then each one that differs from the one before. Waits as long as there is no agent. Raises ``Refused`` if the
-        agent will not answer, as without a right."""
+    async def next(self, wait: float = WAIT_S) -> RawResponse:
+        """The response now, and then each one that differs from the one before. Waits as long as there is no agent. Raises ``Refused`` if
+        the agent will not answer, as without a right."""
         clock = asyncio.get_running_loop().time
         pause = PAUSE_MIN_S
         while True:
             began = clock()
-            if (answer := await self._ask(wait)) is not None:
-                seen = answer.status, hash(answer.body), answer.is_filtered
+            if (response := await self._ask(wait)) is not None:
+                seen = response.status, hash(response.body), response.is_filtered
                 if seen != self._last:
                     self._last = seen
-                    return answer
-            if clock() - began < QUICK_S or answer is None:
+                    return response
+            if clock() - began < QUICK_S or response is None:
                 await asyncio.sleep(random.uniform(pause / 2, pause))
                 pause = min(2 * pause, PAUSE_MAX_S)
             else:
                 pause = PAUSE_MIN_S
 
     def start_over(self) -> None:
-        """Makes ``next`` return the answer of that moment, also if it is the same as the last one."""
+        """Makes ``next`` return the response of that moment, also if it is the same as the last one."""
         self._index, self._last = 0, None
 
-    async def stale(self) -> Answer:
-        """The answer that the agent can give without a leader."""
+    async def stale(self) -> RawResponse:
+        """The response that the agent can give without a leader."""
         return await self._ask_agent({**self._query, "stale": ""})
 
-    async def _ask(self, wait: float) -> Answer | None:
+    async def _ask(self, wait: float) -> RawResponse | None:
         blocking = {"index": str(self._index), "wait": f"{wait:.0f}s"} if self._index else {}
         try:
-            answer = await self._ask_agent({**self._query, **blocking}, timeout=wait + wait / 16 + ANSWER_S)
+            response = await self._ask_agent({**self._query, **blocking}, timeout=wait + wait / 16 + RESPONSE_S)
         except (NotReachable, Refused) as error:
             is_last_word = isinstance(error, Refused) and error.status < 500
             if self.is_current and not is_last_word:
@@ -83,9 +83,9 @@ class Watcher:
             if is_last_word:
                 raise
             return None
-        self._index = answer.index if answer.index >= self._index else 0
+        self._index = response.index if response.index >= self._index else 0
         self.is_current = True
-        return answer
+        return response
 
 
 def difference(old: Mapping[Key, Value], new: Mapping[Key, Value]) -> tuple[tuple[Value, ...], tuple[Value, ...], tuple[Value, ...]]:

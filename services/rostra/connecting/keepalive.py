@@ -8,10 +8,10 @@ from time import monotonic
 
 QUIET_S = 30
 """The longest silence on any connection. Then it is probed, or it has been closed. The settings of gRPC derive from this time too."""
-ANSWER_S = 60
-"""A connection ends when its probes have had no answer for this time."""
+RESPONSE_S = 60
+"""A connection ends when its probes have had no response for this time."""
 REPEAT_S = 5
-"""Time between probes that get no answer."""
+"""Time between probes that get no response."""
 
 
 def keep_alive(connection: socket.socket) -> None:
@@ -21,7 +21,7 @@ def keep_alive(connection: socket.socket) -> None:
         (socket.SOL_SOCKET, "SO_KEEPALIVE", 1),
         (socket.IPPROTO_TCP, first_probe, QUIET_S),
         (socket.IPPROTO_TCP, "TCP_KEEPINTVL", REPEAT_S),
-        (socket.IPPROTO_TCP, "TCP_KEEPCNT", ANSWER_S // REPEAT_S),
+        (socket.IPPROTO_TCP, "TCP_KEEPCNT", RESPONSE_S // REPEAT_S),
     )
     for level, name, value in options:
         if hasattr(socket, name):

@@ -256,12 +256,12 @@ class Core:
         if self.is_finished:
             return None
         try:
-            answer = self._on_request(message, now)
+            response = self._on_request(message, now)
         except WireError as error:
             self.refused[error.reason] += 1
-            answer = None
+            response = None
         self._forward_events(now)
-        return None if answer is None else self._sealed(answer, dialled=False)
+        return None if response is None else self._sealed(response, dialled=False)
 
     def refuse_stream(self, error: WireError) -> bytes | None:
         """Counts a stream that could not be read. Returns the bytes to answer, or None. Only problems with encryption are answered."""
@@ -291,12 +291,12 @@ class Core:
             case _:
                 assert_never(message)
 
-    def on_stream_answer(self, exchange: int, answer: StreamMessage, now: float) -> None:
+    def on_stream_response(self, exchange: int, response: StreamMessage, now: float) -> None:
         known = self._exchanges[exchange]
-        match answer:
+        match response:
             case PushPull() if known.kind is not ExchangeKind.PING:
-                if self._merges.has_room(size(answer)):
-                    self._begin(self._merge_answer(exchange, answer), size(answer), now)
+                if self._merges.has_room(size(response)):
+                    self._begin(self._merge_response(exchange, response), size(response), now)
                     return
                 self.refused[Reason.QUEUE_FULL] += 1
                 error = "too many push-pulls at once"
@@ -334,9 +334,9 @@ class Core:
         self.is_settled = True
         return ""
 
-    def _merge_answer(self, exchange: int, answer: PushPull) -> CooperativeTask[None]:
+    def _merge_response(self, exchange: int, response: PushPull) -> CooperativeTask[None]:
         known = self._exchanges[exchange]
-        error = yield from self._merge(answer, ignore_old_events=known.ignore_old_events)
+        error = yield from self._merge(response, ignore_old_events=known.ignore_old_events)
         now = yield 0
         if known.kind is ExchangeKind.JOIN and not error:
             self.serf.announce_join(now)

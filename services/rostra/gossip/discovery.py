@@ -28,7 +28,7 @@ most. The first one that succeeds brings the servers to all members."""
 class DiscoverySettings(Struct, frozen=True):
     """Addresses to join.
 
-    ``peers``: members known in the last run. ``start``: if none of these answers, the pool ends with an error. ``retry``: tried until one
+    ``peers``: members known in the last run. ``start``: if none of these responses, the pool ends with an error. ``retry``: tried until one
     answers. Without ``retry``, the known peers are tried again every ``pause_s`` seconds.
     """
 
@@ -170,7 +170,7 @@ class PoolDiscovery:
                 await self._join_others(some, ignore_old_events=False)
 
     async def _join_others(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> list[JoinResult]:
-        """Joins the addresses. An answer from this member's own address counts as an error while no other member is known."""
+        """Joins the addresses. A response from this member's own address counts as an error while no other member is known."""
         results = await self._join(addresses, ignore_old_events=ignore_old_events)
         if self._around.has_others:
             return results

@@ -160,14 +160,14 @@ class Driver:
 
     async def _dial(self, stream: OpenStream) -> None:
         self.counters["streams_opened"] += 1
-        answer: StreamMessage | None = None
+        response: StreamMessage | None = None
         error = "it closed the stream without an answer"
         try:
             async with asyncio.timeout_at(stream.deadline):
                 reader, writer = await asyncio.open_connection(*stream.address.endpoint)
                 try:
                     await _write(writer, stream.data)
-                    answer = await self._read_message(reader, StreamDecoder(self._envelope, dialled=False))
+                    response = await self._read_message(reader, StreamDecoder(self._envelope, dialled=False))
                 finally:
                     writer.transport.abort()
         except TimeoutError:
@@ -179,10 +179,10 @@ class Driver:
             error = f"its answer was refused: {refusal}"
         finally:
             self._outbound_streams -= 1
-        if answer is None:
+        if response is None:
             self._input(lambda _: self._core.on_stream_failure(stream.exchange, error))
         else:
-            self._input(lambda now: self._core.on_stream_answer(stream.exchange, answer, now))
+            self._input(lambda now: self._core.on_stream_response(stream.exchange, response, now))
 
     # Streams that peers open
 
@@ -206,8 +206,8 @@ class Driver:
         self.counters["streams_accepted"] += 1
         try:
             async with asyncio.timeout(self._core.config.timing.stream_timeout_s):
-                if (answer := await self._answer(reader)) is not None:
-                    await _write(writer, answer)
+                if (response := await self._answer(reader)) is not None:
+                    await _write(writer, response)
         except TimeoutError:
             self.counters["streams_timed_out"] += 1
             writer.transport.abort()  # ``close`` would wait until the peer has read the rest

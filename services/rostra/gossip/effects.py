@@ -24,7 +24,7 @@ class ExchangeKind(enum.Enum):
 
 
 class OpenStream(NamedTuple):
-    """Connect to ``address``, write ``data``, read one message, and call ``on_stream_answer`` or ``on_stream_failure``."""
+    """Connect to ``address``, write ``data``, read one message, and call ``on_stream_response`` or ``on_stream_failure``."""
 
     exchange: int
     kind: ExchangeKind

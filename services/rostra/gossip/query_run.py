@@ -13,10 +13,10 @@ from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, Q
 from rostra.gossip.wire.errors import WireError
 from rostra.gossip.wire.serf_messages import KeyResponse, decode_query_payload
 
-Answer: TypeAlias = QueryAcked | QueryAnswered
+Response: TypeAlias = QueryAcked | QueryAnswered
 
 
-class QueryRun(AsyncIterator[Answer]):
+class QueryRun(AsyncIterator[Response]):
     """Yields acks and responses as they arrive, once for each member, until the timeout of the query. It cannot end earlier, because the
     number of responses is not known."""
 
@@ -26,7 +26,7 @@ class QueryRun(AsyncIterator[Answer]):
     def put(self, event: QueryEvent) -> None:
         self._events.put_nowait(event)
 
-    async def __anext__(self) -> Answer:
+    async def __anext__(self) -> Response:
         event = await self._events.get()
         if isinstance(event, QueryClosed):
             self._events.put_nowait(event)  # further calls end immediately, too
@@ -54,16 +54,16 @@ async def collect_key_responses(run: QueryRun, members: Collection[str]) -> Keyr
     keys: Counter[str] = Counter()
     primary_keys: Counter[str] = Counter()
     responses = 0
-    async for answer in run:
-        if not isinstance(answer, QueryAnswered):
+    async for reply in run:
+        if not isinstance(reply, QueryAnswered):
             continue
         responses += 1
-        silent.discard(answer.responder)
-        response = _key_response(answer)
+        silent.discard(reply.responder)
+        response = _key_response(reply)
         if not response.result:
-            errors[answer.responder] = response.message
+            errors[reply.responder] = response.message
         elif response.message:
-            messages[answer.responder] = response.message
+            messages[reply.responder] = response.message
         keys.update(response.keys)
         if response.primary_key:
             primary_keys[response.primary_key] += 1
@@ -73,9 +73,9 @@ async def collect_key_responses(run: QueryRun, members: Collection[str]) -> Keyr
     return KeyringResult(len(members), responses, errors, messages, dict(keys), dict(primary_keys))
 
 
-def _key_response(answer: QueryAnswered) -> KeyResponse:
+def _key_response(reply: QueryAnswered) -> KeyResponse:
     try:
-        response = decode_query_payload(answer.payload)
+        response = decode_query_payload(reply.payload)
     except WireError as error:
         return KeyResponse(result=False, message=f"its answer cannot be read: {error}")
     if not isinstance(response, KeyResponse):

@@ -67,10 +67,10 @@ async def is_known_to_servers(pool: Pool, name: str) -> bool:
     if not silent or len(name.encode()) > limits.NAME_BYTES:
         return False
     only_servers = TagFilter(tag=ROLE_TAG, expression=f"^{SERVER_ROLE}$")
-    async for answer in pool.query(QueryRequest(CONFLICT_QUERY, name.encode(), (only_servers,), timeout_s=_ASK_SERVERS_S)):
-        if isinstance(answer, QueryAnswered) and known_member(answer.payload) is not None:
+    async for response in pool.query(QueryRequest(CONFLICT_QUERY, name.encode(), (only_servers,), timeout_s=_ASK_SERVERS_S)):
+        if isinstance(response, QueryAnswered) and known_member(response.payload) is not None:
             return True
-        silent.discard(answer.responder)
+        silent.discard(response.responder)
         if not silent:
             break
     return False

@@ -171,10 +171,10 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         after, only = request.after, request.name
         members = sorted((each for each in pool.members() if each.name > after and only in ("", each.name)), key=lambda each: each.name)
         found = (member_to_proto(member) for member in members if request.status in (0, _STATUS[member.status]))
-        answer = gossip_pb2.ListMembersResponse(settled=self._gossip.is_settled(name))
-        answer.next = first_page(answer.members, found, lambda member: member.name, paged=request.paged)
-        answer.more = bool(answer.next)
-        return answer
+        response = gossip_pb2.ListMembersResponse(settled=self._gossip.is_settled(name))
+        response.next = first_page(response.members, found, lambda member: member.name, paged=request.paged)
+        response.more = bool(response.next)
+        return response
 
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
         name, pool = self._pool(request.pool)
@@ -313,10 +313,10 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         coordinates = pool.coordinates()
         names = sorted(name for name in coordinates if name > after and only in ("", name))
         found = (gossip_pb2.MemberCoordinate(name=name, coordinate=coordinate_to_proto(coordinates[name])) for name in names)
-        answer = gossip_pb2.ListCoordinatesResponse()
-        answer.next = first_page(answer.coordinates, found, lambda each: each.name, paged=request.paged)
-        answer.more = bool(answer.next)
-        return answer
+        response = gossip_pb2.ListCoordinatesResponse()
+        response.next = first_page(response.coordinates, found, lambda each: each.name, paged=request.paged)
+        response.more = bool(response.next)
+        return response
 
     async def _kept(self, pool: GossipPool) -> KeptKeys | None:
         """None: the keys are changed by gossip."""
@@ -333,7 +333,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
 
 
 async def _in_turns(members: Sequence[gossip_pb2.Member]) -> AsyncIterator[gossip_pb2.Member]:
-    """Lets other tasks run after each member, so that the answers to many pings are read before the socket's buffer is full."""
+    """Lets other tasks run after each member, so that the responses to many pings are read before the socket's buffer is full."""
     for member in members:
         yield member
         await asyncio.sleep(0)

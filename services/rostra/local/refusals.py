@@ -74,7 +74,7 @@ class Refusals:
         return refusal is not None and now < refusal.again_at
 
     def errors(self) -> dict[str, str]:
-        """The catalog's last answer, by key."""
+        """The catalog's last response, by key."""
         return {key: refusal.error for key, refusal in self._by_key.items()}
 
     def forget(self, key: str) -> None:
@@ -163,7 +163,7 @@ def _is_failure(entry: object) -> bool:
 
 
 def described(state: LocalState, entry: Node | Service | Check, error: str) -> RefusedEntry:
-    """Why the entry is refused, and what to do. ``error`` is the catalog's answer to the first token.
+    """Why the entry is refused, and what to do. ``error`` is the catalog's response to the first token.
 
     The result names no token: it is for all who may read the entry."""
     missing = error.partition(_LACKS)[2]

@@ -184,7 +184,7 @@ class CheckRuns:
         entry.task = self._group.create_task(self._watch(check_id, entry), name=f"alias: {check_id}")
 
     async def _watch(self, check_id: str, entry: _ActiveCheck) -> None:
-        """Follows the target in the views. While the views are unavailable, the alias keeps its status: no answer does not mean that the
+        """Follows the target in the views. While the views are unavailable, the alias keeps its status: no response does not mean that the
         target failed. A refusal makes it critical, because it would never learn of a failure."""
         IS_BACKGROUND.set(True)
         target = entry.definition

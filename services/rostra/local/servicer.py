@@ -121,18 +121,18 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
 
     async def ListRefusedEntries(self, request: agent_pb2.ListRefusedEntriesRequest, context: Any) -> agent_pb2.ListRefusedEntriesResponse:
         guard = await self._guard()
-        state, name, answer = self._driver.state, request.service_name.lower(), agent_pb2.ListRefusedEntriesResponse()
-        answer.may_hide = guard.may_hide_checks(state, request.service_name)
+        state, name, response = self._driver.state, request.service_name.lower(), agent_pb2.ListRefusedEntriesResponse()
+        response.may_hide = guard.may_hide_checks(state, request.service_name)
         if name and not any(service.name.lower() == name for service in filter(guard.sees_service, state.services().values())):
-            return answer
+            return response
         entries = (
             agent_pb2.RefusedEntry(**asdict(entry))
             for entry in self._driver.refusals()
             if guard.sees_refusal(state, entry) and (not name or entry.service_name.lower() in ("", name))
         )
         following = sorted((entry for entry in entries if _refusal_key(entry) > request.after), key=_refusal_key)
-        answer.next = first_page(answer.entries, following, _refusal_key, paged=request.paged)
-        return answer
+        response.next = first_page(response.entries, following, _refusal_key, paged=request.paged)
+        return response
 
     async def UpdateTtl(self, request: agent_pb2.UpdateTtlRequest, context: Any) -> agent_pb2.UpdateTtlResponse:
         status = messages.requested_status(request)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rostra.common.system import has_address, temporary_socket
 from rostra.testing.addresses import SHARED_HOST, Ports, reserved_ports
-from rostra.testing.requests import Answer, ask
+from rostra.testing.requests import JsonResponse, ask
 from rostra.testing.service import Service
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ class Agent:
     def is_running(self) -> bool:
         return self._process.poll() is None
 
-    def request(self, method: str, path: str, body: object = None) -> Answer:
+    def request(self, method: str, path: str, body: object = None) -> JsonResponse:
         """Sends a request to the HTTP API, with ``body`` as JSON. Returns the response, regardless of its status."""
         return ask((self.host, self.ports.http), method, path, body, token=self.token)
 
@@ -184,12 +184,12 @@ class Agent:
         self._wait_for_news(deadline)
         index = 0
         while True:
-            answer = self.request("GET", f"/v1/health/service/consul?passing&index={index}&wait=1s")
-            if answer.status == HTTPStatus.OK and len(answer.value) >= servers:
+            response = self.request("GET", f"/v1/health/service/consul?passing&index={index}&wait=1s")
+            if response.status == HTTPStatus.OK and len(response.value) >= servers:
                 return
             if not self.token and self.request("GET", "/v1/acl/token/self").text != "ACL support disabled":
                 return  # access control hides the servers
-            index = answer.index
+            index = response.index
             self._check(deadline, f"{servers} servers are not in its catalog")
 
     def _wait_for_news(self, deadline: float) -> None:

@@ -59,7 +59,7 @@ class Cluster:
         """Returns when every agent serves, and finds all servers healthy."""
         for agent in self.agents:
             agent.wait_until_ready(len(self.servers))
-        # The first command on a key needs an answer of every server (docs/design/versions.md), and a test may cut one off before
+        # The first command on a key needs a response of every server (docs/design/versions.md), and a test may cut one off before
         # it.
         self.servers[0].request("DELETE", "/v1/kv/rostra-testing")
 
@@ -126,7 +126,7 @@ def _server(agent: Agent) -> Endpoint:
 def _leader_of(server: Agent) -> str:
     """The address of the leader that a server follows; empty if it has none, or does not answer."""
     try:
-        answer = server.request("GET", "/v1/status/leader")
+        response = server.request("GET", "/v1/status/leader")
     except OSError:
         return ""
-    return str(answer.value) if answer.status == 200 else ""
+    return str(response.value) if response.status == 200 else ""

@@ -12,7 +12,7 @@ LIMIT_S: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class JsonResponse:
     """``value`` is the decoded JSON, or None if the body is not JSON."""
 
     status: int
@@ -24,14 +24,16 @@ class Answer:
         return json.loads(self.text)
 
 
-def ask(address: tuple[str, int], method: str, path: str, body: object = None, *, token: str = "", within_s: float = LIMIT_S) -> Answer:
-    """Returns the answer, whatever its status. Raises ``OSError`` if there is none in time."""
+def ask(
+    address: tuple[str, int], method: str, path: str, body: object = None, *, token: str = "", within_s: float = LIMIT_S
+) -> JsonResponse:
+    """Returns the response, whatever its status. Raises ``OSError`` if there is none in time."""
     connection = http.client.HTTPConnection(*address, timeout=within_s)
     try:
         headers = {"X-Consul-Token": token} if token else {}
         connection.request(method, quote(path, safe="/?&=:"), None if body is None else json.dumps(body), headers)
         response = connection.getresponse()
-        return Answer(response.status, int(response.headers.get("X-Consul-Index", 0)), response.read().decode())
+        return JsonResponse(response.status, int(response.headers.get("X-Consul-Index", 0)), response.read().decode())
     except http.client.HTTPException as error:
         raise OSError(f"{type(error).__name__}: {error}") from error
     finally:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from http import HTTPStatus
 from typing import Final
 
-from rostra.testing.requests import Answer
+from rostra.testing.requests import JsonResponse
 
 SEEN_LIMIT_S: Final = 10.0
 _TTL: Final = "24h"
@@ -19,7 +19,7 @@ _TTL: Final = "24h"
 class Service:
     """A registered instance. ``fail``, ``warn`` and ``recover`` return when HTTP and DNS of the agent show the change."""
 
-    def __init__(self, request: Callable[..., Answer], name: str, instance: str, more: Mapping[str, object]) -> None:
+    def __init__(self, request: Callable[..., JsonResponse], name: str, instance: str, more: Mapping[str, object]) -> None:
         """Tests use ``Agent.add_service``."""
         self.name = name
         self.id = instance
@@ -76,19 +76,19 @@ class Service:
         self._wait_for(status)
 
     def _must(self, path: str, body: object = None) -> None:
-        answer = self._request("PUT", path, body)
-        if answer.status != HTTPStatus.OK:
-            raise ValueError(f"{path}: {answer.status} {answer.text}")
+        response = self._request("PUT", path, body)
+        if response.status != HTTPStatus.OK:
+            raise ValueError(f"{path}: {response.status} {response.text}")
 
     def _wait_for(self, status: str) -> None:
         """Until the catalog has this status of the instance; an empty one: until it has no such instance."""
         deadline = time.monotonic() + SEEN_LIMIT_S
         index = 0
         while True:
-            answer = self._request("GET", f"/v1/health/checks/{self.name}?index={index}&wait=1s")
-            found = [check["Status"] for check in answer.value if check["Node"] == self._node and check["CheckID"] == self._check]
+            response = self._request("GET", f"/v1/health/checks/{self.name}?index={index}&wait=1s")
+            found = [check["Status"] for check in response.value if check["Node"] == self._node and check["CheckID"] == self._check]
             if found == [status][: bool(status)]:
                 return
             if time.monotonic() > deadline:
                 raise TimeoutError(f"{self.id} is {found or 'not there'} after {SEEN_LIMIT_S:.0f} s, not {status or 'removed'}")
-            index = answer.index
+            index = response.index

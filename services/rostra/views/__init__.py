@@ -5,7 +5,7 @@ In the order of the data, from the catalog to a reader:
 ``failover``       chooses the server
 ``streams``        the Watch stream and the Write stream to that server
 ``subscriptions``  the topics on the Watch stream; each fills a ``view``, this process's copy of a topic
-``answer``         the result of a one-shot read, which replaces a view until the name is read again
+``one_shot_view``         the result of a one-shot read, which replaces a view until the name is read again
 ``barriers``       many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
 ``reads``          finds the view for a read, and holds the reads that wait
 ``access``         what each token may see and do

@@ -115,7 +115,7 @@ class Barriers(Generic[T]):
         return Barrier(consistency, index, sent_at, next(self._positions))
 
     def reached(self, number: int, index: int) -> tuple[Barrier, list[T]] | None:
-        """Takes the answer to a barrier. Returns the proof and the futures that it resolves; None if the barrier was given up before."""
+        """Takes the response to a barrier. Returns the proof and the futures that it resolves; None if the barrier was given up before."""
         self.leaderless = False
         lane = self._find(number)
         if lane is None:

@@ -10,8 +10,8 @@ no catalog: it looks for one until cancelled. Call all methods from the event lo
 - ``peek`` is the fast path for stale reads: synchronous, no task, and no allocation except the ``Reading``. If the hub does not have a
   topic, it returns None; ``read`` gets it. The first reads of one service or node are questions to the server, or direct calls to a catalog
   in this process. All other reads subscribe to their topics.
-- ``ask`` is such a question without a task. It carries its consistency, so it needs no barrier. The first answer about a name is not a
-  view yet (``rostra.views.answer``).
+- ``ask`` is such a question without a task. It carries its consistency, so it needs no barrier. The first response about a name is not a
+  view yet (``rostra.views.one_shot_view``).
 - ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that answer many
   default reads in one callback. ``barrier_at_once`` is the short way if the leader is on this host.
 - ``wait`` calls ``changed`` at first and after each change of the views. It uses no barrier. A blocking query that times out gets fresh
@@ -77,7 +77,7 @@ FIRST_SNAPSHOT_S: Final = 1.0
 ASK_S: Final = 2.5
 """How long it waits for a service or node. That is time enough to try two other servers."""
 RECALL_S: Final = (1.5, 0.5)
-"""After this time it takes a kept answer, if the other servers were tried: with a server, which may be busy, and since its loss."""
+"""After this time it takes a kept response, if the other servers were tried: with a server, which may be busy, and since its loss."""
 MAX_IN_LINE_S: Final = 60.0
 """How much longer than the hold time a read of keys or sessions may wait behind the subscriptions of others."""
 
@@ -208,7 +208,7 @@ class Hub:
     @property
     def has_old_server(self) -> bool:
         """Whether the last catalog was of a version before 0.6."""
-        return self.ready and not self._subscriptions.fresh_answers
+        return self.ready and not self._subscriptions.fresh_responses
 
     @property
     def contact(self) -> Contact:
@@ -399,11 +399,11 @@ class Hub:
             return self._answer_since(question.since, asked, barrier) or self.peek((asked.topic,), barrier)
         if asked.answered_at <= question.since or asked.answered_as is not consistency:
             return None
-        self._watch_driver.count_fresh_answer(consistency)
+        self._watch_driver.count_fresh_response(consistency)
         return Reading((asked.view,), self._watch_driver.contact, consistency)
 
     async def _go_on(self, question: Question) -> Reading:
-        """The rest of ``read`` for a question that is late, or whose answer is not fresh enough."""
+        """The rest of ``read`` for a question that is late, or whose response is not fresh enough."""
         topics, barrier, consistency = (question.asked.topic,), question.barrier, question.consistency
         if reading := self._reading_of(question):
             return reading
@@ -430,7 +430,7 @@ class Hub:
         return self.peek(topics, barrier) or await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier)
 
     async def _read_name(self, topics: Sequence[Topic], consistency: Consistency, timeout_s: float) -> Reading | None:
-        """Returns the answer to a question that carries its consistency; None if the read needs a barrier."""
+        """Returns the response to a question that carries its consistency; None if the read needs a barrier."""
         name, now = self._name_in(topics), self._loop.time()
         if name is None or timeout_s < 2 * LATE_S or not (self._needs_no_barrier and self._can_ask(name, now)):
             return None
@@ -591,7 +591,7 @@ class Hub:
                 raise self._watch_driver.no_leader_error() from None
 
     async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins, question: Question | None) -> Reading | None:
-        """Returns the answer to a question that is sent after this call. Returns None if the topic is subscribed instead, and live, or if
+        """Returns the response to a question that is sent after this call. Returns None if the topic is subscribed instead, and live, or if
         the barrier is of another stream. A ``question`` that is still open is not sent again."""
         subscriptions = self._subscriptions
         if question is not None and subscriptions.is_open(question.asked):
@@ -623,7 +623,7 @@ class Hub:
             return driver.failover.is_exhausted and (lags or not driver.failover.has_choice)
 
         def left_s() -> float:
-            """How long it is still worth waiting. A kept answer may be outdated, so it comes only after the other servers were tried."""
+            """How long it is still worth waiting. A kept response may be outdated, so it comes only after the other servers were tried."""
             is_served = self.upstream and not self._subscriptions.history.awaited
             if not is_exhausted() or (is_served and (driver.failover.attempts or not self._recall(name))):
                 return end - loop.time()
@@ -642,7 +642,7 @@ class Hub:
                     reading = await self._ask(name, None, pins, question) or self.peek((name,))
                     if reading or not self._subscriptions.history.awaited:
                         return reading
-                    is_answered = True  # by a server that lags, whose answer is a kept view
+                    is_answered = True  # by a server that lags, whose response is a kept view
         if (is_answered or is_exhausted()) and (reading := self._recall(name)):
             return reading
         raise NotReady("no catalog has answered yet")

@@ -32,7 +32,7 @@ CLIENT.watch("client.rpc.exceeded", lambda: exceeded("rpc_rate"))
 
 
 def count_request(outcome: object = None) -> None:
-    """Counts a request to the servers with its result or error. A refusal of its content or its token is an answer, not a failure."""
+    """Counts a request to the servers with its result or error. A refusal of its content or its token is a response, not a failure."""
     CLIENT.count("client.rpc")
     if isinstance(outcome, (Unavailable, Busy, Timeout)):
         CLIENT.count("client.rpc.failed")

@@ -74,7 +74,7 @@ class Reader(Protocol):
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """Returns the views, as fresh as ``consistency`` demands. Default and consistent reads wait up to ``timeout_s`` (None: the hold
         time) for a leader, then raise ``NoLeader``. A stale read returns the current views, or raises ``NotReady`` if there never was a
-        snapshot. If no server answers about one service or node, it returns the last answer unless that has changed, with its age in
+        snapshot. If no server answers about one service or node, it returns the last response unless that has changed, with its age in
         ``contact``."""
         ...
 

@@ -67,12 +67,12 @@ class Servers(ServerChoice):
     async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
         """Makes attempts until a catalog answers, up to the hold time: the views move to another one if theirs stops."""
         try:
-            answer = await self._ask(attempt, repeat)
+            response = await self._ask(attempt, repeat)
         except RostraError as error:
             count_request(error)
             raise
         count_request()
-        return answer
+        return response
 
     async def _ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
         self._views.use()
@@ -85,11 +85,11 @@ class Servers(ServerChoice):
             while True:
                 connection = self._views.connection or await self.connection(end)
                 try:
-                    answer = attempt(connection.upstream.channel, end - clock())
+                    response = attempt(connection.upstream.channel, end - clock())
                     if repeat is Repeat.NEVER:  # any result is better than an unknown outcome
-                        return await connection.follow(answer, Reason.SILENT)
+                        return await connection.follow(response, Reason.SILENT)
                     # Only the first attempt gets the result of a large transaction, so a write stays at a healthy server.
-                    return await connection.follow(answer, Reason.BEHIND, end, outlasts_choice=repeat is Repeat.WITH_ID)
+                    return await connection.follow(response, Reason.BEHIND, end, outlasts_choice=repeat is Repeat.WITH_ID)
                 except Refused:
                     raise
                 except Unavailable as error:
@@ -127,10 +127,10 @@ class Servers(ServerChoice):
         connection = self._views.connection if len(catalogs) > 1 else None
 
         def ask(catalog: Upstream) -> Awaitable[T]:
-            answer = attempt(catalog.channel, self.hold_s)
+            response = attempt(catalog.channel, self.hold_s)
             if connection is not None and connection.upstream.address == catalog.address:
-                return connection.follow(answer, Reason.SILENT)
-            return answer
+                return connection.follow(response, Reason.SILENT)
+            return response
 
         try:
             return await ask_in_turn(catalogs, ask, NoServers(self._catalogs.sought()))

@@ -75,7 +75,7 @@ class View:
     __slots__ = ("__weakref__", "_content", "_listeners", "delta", "hides", "history", "index", "loads", "topic")
 
     lasts: ClassVar[bool] = True
-    """False for a first answer (``rostra.views.answer``), which caches nothing."""
+    """False for a first response (``rostra.views.one_shot_view``), which caches nothing."""
 
     def __init__(self, topic: Topic) -> None:
         self.topic = topic

@@ -66,8 +66,8 @@ def hostile(engine: Path, seed: int) -> Iterator[None]:
         def handle(self) -> None:
             with contextlib.suppress(OSError):
                 self.request.settimeout(1)
-                answer = _answer(self.request.recv(65_536)[2:], rng)
-                self.request.sendall(struct.pack(">H", rng.choice((len(answer), len(answer), 0, 65_535))) + answer)
+                response = _answer(self.request.recv(65_536)[2:], rng)
+                self.request.sendall(struct.pack(">H", rng.choice((len(response), len(response), 0, 65_535))) + response)
 
     socketserver.ThreadingTCPServer.allow_reuse_address = True
     servers: list[Any] = [
@@ -116,7 +116,7 @@ class _Servers(grpc.GenericRpcHandler):
 
 
 def _answer(question: bytes, rng: random.Random) -> bytes:
-    """The question with the bit of an answer set, some records, or something else."""
+    """The question with the bit of a response set, some records, or something else."""
     if len(question) < 12 or rng.random() < 0.1:
         return rng.choice((b"", b"x", names.question(rng)))
     record = b"\xc0\x0c" + struct.pack(">HHIH", rng.choice((1, 5, 28, 41, 6)), 1, rng.choice((0, 2**32 - 1)), 4) + b"\x7f\x00\x2a\x09"

@@ -36,7 +36,7 @@ LISTENERS: Final = {
 """The namespace is ours alone, so all ports are the usual ones."""
 SETTINGS: Final = 'ports { grpc = 8502 https = 8501 dns_tls = 853 } performance { raft_multiplier = 1 } max_query_time = "20ms"'
 START_LIMIT_S: Final = 20.0
-ANSWER_LIMIT_S: Final = 10.0
+RESPONSE_LIMIT_S: Final = 10.0
 MEMORY_MAX_MIB: Final = 600
 COMPLAINTS: Final = ("Traceback", "never retrieved", "Exception in callback", "role failed")
 
@@ -115,7 +115,7 @@ class Pair:
                 watch = Stopwatch()
                 while not self._answers(ask, name):
                     self.look_at(name)
-                    if not watch.is_within(ANSWER_LIMIT_S):
+                    if not watch.is_within(RESPONSE_LIMIT_S):
                         raise Broken(f"the {name} does not answer {protocol}:\n{_last(process)}")
             self.look_at(name)
 
@@ -159,8 +159,8 @@ def _dns(address: str) -> bool:
 
 def _grpc(address: str) -> bool:
     with grpc.insecure_channel(f"{address}:8502") as channel:
-        answer = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=2)
-        return bool(answer.status == health_pb2.HealthCheckResponse.SERVING)
+        response = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=2)
+        return bool(response.status == health_pb2.HealthCheckResponse.SERVING)
 
 
 def _gossip(address: str) -> bool:

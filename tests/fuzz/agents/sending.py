@@ -18,7 +18,7 @@ AT_ONCE: Final = 16
 ENCRYPTED: Final = ("HTTPS", "DNS over TLS")
 PATIENCE_S: Final = 0.15
 DATAGRAMS: Final = 200
-"""So many may be on their way before an answer shows that they were read; more would be lost."""
+"""So many may be on their way before a response shows that they were read; more would be lost."""
 
 
 class Sender:

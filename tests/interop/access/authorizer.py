@@ -31,8 +31,8 @@ class Consul:
     def ask(self, method: str, path: str, body: object = None, token: str = MANAGEMENT) -> Any:
         """Returns the decoded answer. Raises ``HTTPError`` if there is an error."""
         request = urllib.request.Request(self._url + path, json.dumps(body).encode(), {"X-Consul-Token": token}, method=method)
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return json.load(answer)
+        with urllib.request.urlopen(request, timeout=60) as response:
+            return json.load(response)
 
     def error_of(self, text: str) -> str:
         """Writes a policy. Returns the text of the error, or nothing."""
@@ -51,7 +51,7 @@ class Consul:
         token = self.ask("PUT", "acl/token", {"Policies": [{"Name": name} for name in names], **links})["SecretID"]
         asked = [{"Resource": resource, "Segment": name, "Access": access} for resource, access, name in questions]
         parts = (asked[start : start + QUESTIONS_MAX] for start in range(0, len(asked), QUESTIONS_MAX))
-        return [answer["Allow"] for part in parts for answer in self.ask("POST", "internal/acl/authorize", part, token)]
+        return [response["Allow"] for part in parts for response in self.ask("POST", "internal/acl/authorize", part, token)]
 
 
 @pytest.fixture(scope="module", params=["deny", "allow"])

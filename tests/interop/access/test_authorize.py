@@ -75,8 +75,8 @@ def test_random_policies_grant_the_same(consul: Consul) -> None:
         texts = [random_policy(source) for _ in range(source.randint(0, 3))]
         policies = [Policy("p", read_rules(text).rules) for text in texts]
         granted = Permissions(policies, datacenter="dc1", default=consul.default)
-        answers = dict(zip(questions, consul.answers(texts, questions), strict=True))
-        different = {question: allowed for question, allowed in answers.items() if ours(granted, *question) is not allowed}
+        responses = dict(zip(questions, consul.answers(texts, questions), strict=True))
+        different = {question: allowed for question, allowed in responses.items() if ours(granted, *question) is not allowed}
         assert not different, texts
 
 

@@ -17,9 +17,9 @@ from ..access.agents import ROOT
 def ask(agent: Agent | Deployment, path: str, body: Any = None, method: str = "PUT", token: str = ROOT) -> Any:
     content = {"content": body} if isinstance(body, bytes) else {"json": body}
     url, headers = f"http://{agent.http_address}{path}", {"X-Consul-Token": token}
-    answer = httpx.request(method, url, headers=headers, timeout=60, trust_env=False, verify=False, **content)
-    assert answer.status_code == 200, answer.text
-    return answer.json() if "json" in answer.headers.get("content-type", "") else answer.content
+    response = httpx.request(method, url, headers=headers, timeout=60, trust_env=False, verify=False, **content)
+    assert response.status_code == 200, response.text
+    return response.json() if "json" in response.headers.get("content-type", "") else response.content
 
 
 def consul_snapshot(agent: Agent | Deployment, verb: str, file: Path) -> None:

@@ -26,10 +26,10 @@ def serve(machine: Machine, port: int, *options: str) -> str:
 def in_dns(machine: Machine, name: str) -> list[int] | None:
     """Returns the ports of a service; None if the agent does not answer."""
     try:
-        answer = dns.query.tcp(dns.message.make_query(f"{name}.service.consul", "SRV"), machine.address, 5, 8600)
+        response = dns.query.tcp(dns.message.make_query(f"{name}.service.consul", "SRV"), machine.address, 5, 8600)
     except (OSError, EOFError, dns.exception.Timeout):
         return None
-    return sorted(each.port for records in answer.answer for each in records)
+    return sorted(each.port for records in response.answer for each in records)
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:

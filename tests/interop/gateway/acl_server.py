@@ -27,7 +27,7 @@ def bootstrap(server: Server) -> dict[str, str]:
     """The first management token, as soon as the server can make it."""
 
     def first_token() -> dict[str, str] | None:
-        answer = server.ask("PUT", "/v1/acl/bootstrap")
-        return json.loads(answer.body) if answer.status == 200 else None
+        response = server.ask("PUT", "/v1/acl/bootstrap")
+        return json.loads(response.body) if response.status == 200 else None
 
     return eventually(first_token, START_S, "access control has begun")

@@ -46,8 +46,8 @@ class Server:
         connection = http.client.HTTPConnection(self.host, self.port, timeout=60)
         try:
             connection.request(method, target, body.encode() if isinstance(body, str) else body, headers or {})
-            answer = connection.getresponse()
-            return Response(answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read())
+            response = connection.getresponse()
+            return Response(response.status, {name.lower(): value for name, value in response.getheaders()}, response.read())
         finally:
             connection.close()
 
@@ -126,5 +126,5 @@ def copy_node(source: Server, target: Server) -> None:
             "ID": node["ID"], "Node": node["Node"], "Address": node["Address"], "TaggedAddresses": node["TaggedAddresses"],
             "NodeMeta": node["Meta"], "Service": service, "Checks": checks,
         }  # fmt: skip
-        answer = target.ask("PUT", "/v1/catalog/register", json.dumps(body))
-        assert answer.status == 200, answer.body
+        response = target.ask("PUT", "/v1/catalog/register", json.dumps(body))
+        assert response.status == 200, response.body

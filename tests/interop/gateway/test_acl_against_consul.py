@@ -217,10 +217,10 @@ GET token/$t1
 
 
 def tell(server: Server) -> dict[str, tuple[int, Any]]:
-    """Sends all requests, and returns the answer to each."""
+    """Sends all requests, and returns the response to each."""
     first = bootstrap(server)
     names = {"first": first["AccessorID"]}
-    answers: dict[str, tuple[int, Any]] = {}
+    responses: dict[str, tuple[int, Any]] = {}
     for number, line in enumerate(f"PUT bootstrap\n{POLICIES}{ROLES}{TOKENS}{METHODS}".split("\n")):
         name, _, request = line.partition(": ") if re.match(r"\w+: ", line) else ("", "", line)
         if not request:
@@ -228,14 +228,14 @@ def tell(server: Server) -> dict[str, tuple[int, Any]]:
         for known, record_id in names.items():
             request = request.replace(f"${known}", record_id)
         method, path, *body = request.split(" ", 2)
-        answer = server.ask(method, f"/v1/acl/{path}", "".join(body) or None, {"X-Consul-Token": first["SecretID"]})
-        content = answer.body.decode()
+        response = server.ask(method, f"/v1/acl/{path}", "".join(body) or None, {"X-Consul-Token": first["SecretID"]})
+        content = response.body.decode()
         if name:
             record = json.loads(content)
             names[name] = record.get("ID") or record["AccessorID"]
-        is_json = answer.headers.get("content-type") == "application/json"
-        answers[f"{number} {line}"] = (answer.status, masked(json.loads(content)) if is_json else masked_text(content))
-    return answers
+        is_json = response.headers.get("content-type") == "application/json"
+        responses[f"{number} {line}"] = (response.status, masked(json.loads(content)) if is_json else masked_text(content))
+    return responses
 
 
 def masked(value: Any) -> Any:
@@ -252,15 +252,15 @@ def masked_text(text: str) -> str:
     return UUID.sub(lambda found: found[0] if found[0] in (NONE, MANAGEMENT, ANONYMOUS) else "ID", re.sub(r"index: \d+", "index: N", text))
 
 
-def as_before(line: str, answer: tuple[int, Any]) -> tuple[int, Any]:
+def as_before(line: str, response: tuple[int, Any]) -> tuple[int, Any]:
     """Without what later versions of Consul have changed, and the type of auth method that only Consul Enterprise has."""
-    status, items = answer
+    status, items = response
     if status == 404 and items.endswith(": ACL not found"):
         return 403, "ACL not found"
     if isinstance(items, str):
         return status, items.replace("[jwt kubernetes oidc]", "[jwt kubernetes]")
     if not isinstance(items, list):
-        return answer
+        return response
     newer = ("SecretID",) if "GET tokens" in line else ("MaxTokenTTL", "TokenLocality")
     return status, [{name: each[name] for name in each if name not in newer} for each in items if each.get("ID") != READ_ONLY]
 
@@ -269,7 +269,7 @@ async def test_every_answer_is_that_of_consul(guarded_consul: Server, tmp_path: 
     async with guarded_gateway(tmp_path) as world:
         host, _, port = world.role.addresses[0].rpartition(":")
         ours = await asyncio.to_thread(tell, Server(host, int(port)))
-    ours = {line: as_before(line, answer) for line, answer in ours.items()}
+    ours = {line: as_before(line, response) for line, response in ours.items()}
     theirs = await asyncio.to_thread(tell, guarded_consul)
-    different = [f"{line}\n  rostra {answer}\n  consul {theirs[line]}" for line, answer in ours.items() if answer != theirs[line]]
+    different = [f"{line}\n  rostra {response}\n  consul {theirs[line]}" for line, response in ours.items() if response != theirs[line]]
     assert not different, "\n".join(different)

@@ -61,18 +61,18 @@ def consul(directory: Path) -> Iterator[Server]:
 
 def own_token(server: Server, secret: str = "") -> str:
     """The description of the token that a request acts for; empty if it is unknown."""
-    answer = server.ask("GET", "/v1/acl/token/self", headers={"X-Consul-Token": secret} if secret else None)
-    return str(json.loads(answer.body)["Description"]) if answer.status == 200 else ""
+    response = server.ask("GET", "/v1/acl/token/self", headers={"X-Consul-Token": secret} if secret else None)
+    return str(json.loads(response.body)["Description"]) if response.status == 200 else ""
 
 
 def tell(server: Server) -> dict[str, tuple[int, str]]:
-    """Sends all requests, and returns the answer to each."""
-    answers = {}
+    """Sends all requests, and returns the response to each."""
+    responses = {}
     for line in REQUESTS.strip().split("\n"):
         method, slot, *body = [*line.split(" ", 2), ""][:3]
-        answer = server.ask(method, f"/v1/agent/token/{slot}", "".join(body) or None, {"X-Consul-Token": MASTER})
-        answers[line] = (answer.status, answer.body.decode().strip())
-    return answers
+        response = server.ask(method, f"/v1/agent/token/{slot}", "".join(body) or None, {"X-Consul-Token": MASTER})
+        responses[line] = (response.status, response.body.decode().strip())
+    return responses
 
 
 def acl() -> Acl:
@@ -90,7 +90,7 @@ async def test_every_answer_and_the_file_are_those_of_consul(tmp_path: Path) -> 
         world.agent.tokens = AgentTokens(acl(), directories[1])
         host, _, port = world.role.addresses[0].rpartition(":")
         ours = await asyncio.to_thread(tell, Server(host, int(port)))
-    different = [f"{line}\n  rostra {answer}\n  consul {theirs[line]}" for line, answer in ours.items() if answer != theirs[line]]
+    different = [f"{line}\n  rostra {response}\n  consul {theirs[line]}" for line, response in ours.items() if response != theirs[line]]
     assert not different, "\n".join(different)
     assert json.loads((directories[1] / FILE).read_text()) == json.loads((directories[0] / FILE).read_text())
 

@@ -240,8 +240,8 @@ COMPARED = (
 def _setup(consul: Server, gateway: Gateway) -> None:
     for body in SETUP:
         for server in (consul, gateway.server):
-            answer = server.ask("PUT", "/v1/catalog/register", body)
-            assert (answer.status, answer.body.strip()) == (200, b"true"), answer
+            response = server.ask("PUT", "/v1/catalog/register", body)
+            assert (response.status, response.body.strip()) == (200, b"true"), response
 
 
 def masked(response: Response) -> tuple[int, dict[str, str | None], bytes]:
@@ -329,8 +329,8 @@ def test_local_health_goes_by_accept_alike(consul: Server, gateway: Gateway, acc
         assert server.ask("PUT", "/v1/agent/service/register", '{"Name":"well"}').status == 200
     types = []
     for server in (consul, gateway.server):
-        answer = server.ask("GET", "/v1/agent/health/service/name/well", headers={"Accept": accept})
-        types.append((answer.status, answer.headers["content-type"]))
+        response = server.ask("GET", "/v1/agent/health/service/name/well", headers={"Accept": accept})
+        types.append((response.status, response.headers["content-type"]))
         server.ask("PUT", "/v1/agent/service/deregister/well")
     assert types[0] == types[1]
 

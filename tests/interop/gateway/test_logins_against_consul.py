@@ -91,8 +91,8 @@ def log_in(server: Server) -> dict[str, Any]:
     header = {"X-Consul-Token": bootstrap(server)["SecretID"]}
 
     def put(path: str, body: Any) -> None:
-        answer = server.ask("PUT", f"/v1/acl/{path}", json.dumps(body), header)
-        assert answer.status == 200, answer.body
+        response = server.ask("PUT", f"/v1/acl/{path}", json.dumps(body), header)
+        assert response.status == 200, response.body
 
     put("role", {"Name": "Ops"})
     for name, more in METHODS.items():
@@ -103,11 +103,11 @@ def log_in(server: Server) -> dict[str, Any]:
     for method in (*METHODS, "absent"):
         for case, token in credentials():
             body = {"AuthMethod": method, "BearerToken": token, "Meta": {"b": "1", "a": "<é>"}}
-            answer = server.ask("POST", "/v1/acl/login", json.dumps(body))
-            results[f"{method}: {case}"] = granted(json.loads(answer.body)) if answer.status == 200 else "refused"
+            response = server.ask("POST", "/v1/acl/login", json.dumps(body))
+            results[f"{method}: {case}"] = granted(json.loads(response.body)) if response.status == 200 else "refused"
     for question in QUESTIONS:
-        answer = server.ask("POST", "/v1/internal/acl/authorize", question, header)
-        results[question[:80]] = (answer.status, answer.body.decode().partition(": json:")[0])
+        response = server.ask("POST", "/v1/internal/acl/authorize", question, header)
+        results[question[:80]] = (response.status, response.body.decode().partition(": json:")[0])
     return results
 
 

@@ -1,7 +1,7 @@
 """Which right opens which endpoint: tokens with few permissions ask a real Consul 1.8.7 and a rostra agent for everything.
 
-Compared are the status, whether the answer is a refusal, and which records it shows. All names of records are words that occur in no
-other part of an answer.
+Compared are the status, whether the response is a refusal, and which records it shows. All names of records are words that occur in no
+other part of a response.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ RULES = {
 """Tokens, by name, with their rules. Besides, there are the management token, one that is unknown, and requests without any."""
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     status: int
     kind: str
     """``refused``, ``unknown token``, or ``error``. Empty for a success."""
@@ -75,7 +75,7 @@ DIFFERENCES = {
     ("PUT /v1/event/fire/dahlia", "403 unknown token", "500 unknown token"): "it is no error of the server",
     ("PUT /v1/snapshot x", "400 error", "500 error"): "the same",
 }
-"""Request, rostra's answer, Consul's, and why they differ."""
+"""Request, rostra's response, Consul's, and why they differ."""
 
 
 @dataclass
@@ -95,14 +95,14 @@ class Agent:
         method, target, *body = line.split(" ", 2)
         try:
             self._connection.request(method, target, "".join(body).encode() or None, {"X-Consul-Token": secret} if secret else {})
-            answer = self._connection.getresponse()
+            response = self._connection.getresponse()
         except OSError:
             self._connection.close()
             raise
-        if target == "/v1/agent/monitor" and answer.status == 200:
+        if target == "/v1/agent/monitor" and response.status == 200:
             self._connection.close()  # the log goes on for ever
             return 200, ""
-        return answer.status, answer.read().decode(errors="replace")
+        return response.status, response.read().decode(errors="replace")
 
     def must(self, line: str) -> Any:
         status, text = self.ask(line)
@@ -132,7 +132,7 @@ class Agent:
         checks = {check["Name"] for check in self.must("GET /v1/health/node/willow")}
         return len(checks) == 3 and bool(self.must("GET /v1/coordinate/datacenters")) and bool(self.must("GET /v1/event/list"))
 
-    def answer(self, line: str, secret: str) -> Answer:
+    def answer(self, line: str, secret: str) -> Response:
         *before, line = line.split(" | ")
         for preparation in before:
             self.must(self.fill(preparation))
@@ -140,11 +140,11 @@ class Agent:
         if "/metrics" in line:  # some have names, but not the same
             text = ""
         if status < 400:
-            return Answer(status, "", tuple(name for name in NAMES if name in text))
+            return Response(status, "", tuple(name for name in NAMES if name in text))
         refused = any(words in text for words in ("Permission denied", "denied by ACLs", "denied due to ACLs"))
-        return Answer(status, "unknown token" if "ACL not found" in text else "refused" if refused else "error", ())
+        return Response(status, "unknown token" if "ACL not found" in text else "refused" if refused else "error", ())
 
-    def answers(self) -> Mapping[str, Mapping[str, Answer]]:
+    def answers(self) -> Mapping[str, Mapping[str, Response]]:
         """By request and token."""
         found = {line: {name: self.answer(line, secret) for name, secret in self.tokens.items()} for line in REQUESTS.strip().split("\n")}
         harmless = {name: secret for name, secret in self.tokens.items() if name not in ("management", "agent write", "all but acl")}
@@ -157,10 +157,10 @@ def test_each_token_gets_from_each_endpoint_what_it_gets_from_consul(tmp_path: P
         list(threads.map(Agent.prepare, (own, peer)))
         ours, theirs = threads.map(Agent.answers, (own, peer))
     different: defaultdict[tuple[str, str, str], list[str]] = defaultdict(list)
-    for line, answers in theirs.items():
-        for token, answer in answers.items():
-            if ours[line][token] != answer:
-                different[line, str(ours[line][token]), str(answer)].append(token)
+    for line, responses in theirs.items():
+        for token, response in responses.items():
+            if ours[line][token] != response:
+                different[line, str(ours[line][token]), str(response)].append(token)
     text = [f"{line}\n  rostra: {own}\n  consul: {peers}\n  with: {', '.join(tokens)}" for (line, own, peers), tokens in different.items()
             if (line, own, peers) not in DIFFERENCES]  # fmt: skip
     assert not text, "\n".join(text)

@@ -66,10 +66,10 @@ class Manager:
 
     def log_in(self, method: str, token: str) -> set[str] | str:
         """The services and roles that a login gets, or the text of its refusal."""
-        answer = self._server.ask("POST", "/v1/acl/login", json.dumps({"AuthMethod": method, "BearerToken": token}))
-        if answer.status != 200:
-            return answer.body.decode()
-        made = json.loads(answer.body)
+        response = self._server.ask("POST", "/v1/acl/login", json.dumps({"AuthMethod": method, "BearerToken": token}))
+        if response.status != 200:
+            return response.body.decode()
+        made = json.loads(response.body)
         return {each["ServiceName"] for each in made.get("ServiceIdentities", ())} | {each["Name"] for each in made.get("Roles", ())}
 
     def granted(self, method: str, claims: dict[str, Any]) -> set[str]:

@@ -1,6 +1,6 @@
 """The same requests for prepared queries to a real Consul 1.8.7 and to a rostra agent: status, headers and bytes.
 
-IDs and indexes differ by nature and are masked. Requests whose answers differ on purpose (docs/reference/differences.md) are not here.
+IDs and indexes differ by nature and are masked. Requests whose responses differ on purpose (docs/reference/differences.md) are not here.
 """
 
 from __future__ import annotations
@@ -91,10 +91,10 @@ class Session:
         for number, query_id in enumerate(self.ids, 1):
             request = request.replace(f"${number}", query_id)
         method, target, *body = request.split(" ", 2)
-        answer = self.server.ask(method, target, body[0] if body else None)
-        if method == "POST" and answer.status == 200:
-            self.ids.append(json.loads(answer.body)["ID"])
-        return Response(answer.status, answer.headers, re.sub(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", b"UUID", answer.body))
+        response = self.server.ask(method, target, body[0] if body else None)
+        if method == "POST" and response.status == 200:
+            self.ids.append(json.loads(response.body)["ID"])
+        return Response(response.status, response.headers, re.sub(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", b"UUID", response.body))
 
 
 def test_queries_are_answered_the_same(consul: Server, agent: Server) -> None:

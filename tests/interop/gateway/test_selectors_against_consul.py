@@ -50,10 +50,10 @@ def selectors(schema: Schema, above: str = "") -> Iterator[tuple[str, FieldKind]
 
 def selected(server: Server, target: str, text: str) -> Any:
     """The nodes or services that are left."""
-    answer = server.ask("GET", f"{target}?{urlencode({'filter': text})}")
-    if answer.status != 200:
+    response = server.ask("GET", f"{target}?{urlencode({'filter': text})}")
+    if response.status != 200:
         return "refused"
-    found = json.loads(answer.body)
+    found = json.loads(response.body)
     if isinstance(found, dict):
         return [service["ID"] for service in found["Services"] or ()]
     return sorted(each["Node"]["Node"] if isinstance(each["Node"], dict) else each["Node"] for each in found)

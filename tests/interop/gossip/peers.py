@@ -43,8 +43,8 @@ async def listed_members(address: str) -> dict[str, str]:
     """What the HTTP API of an agent says of each member. The command that prints the same takes a hundred times the CPU time."""
     try:
         async with httpx.AsyncClient(trust_env=False, verify=False, timeout=10) as client:
-            answer = await client.get(f"http://{address}:8500/v1/agent/members")
-        return {member["Name"]: STATUSES[member["Status"]] for member in answer.json()}
+            response = await client.get(f"http://{address}:8500/v1/agent/members")
+        return {member["Name"]: STATUSES[member["Status"]] for member in response.json()}
     except (httpx.HTTPError, ValueError):  # not up yet
         return {}
 

@@ -37,8 +37,8 @@ async def test_user_events_cross_both_ways(cluster: Cluster) -> None:
     with ours.watch_user_events() as events:
 
         async def fired() -> bool:
-            answer = await asyncio.to_thread(httpx.put, f"{api}/v1/event/fire/deploy", content=b"v7", timeout=30, **PLAIN)
-            return answer.status_code == 200
+            response = await asyncio.to_thread(httpx.put, f"{api}/v1/event/fire/deploy", content=b"v7", timeout=30, **PLAIN)
+            return response.status_code == 200
 
         await until(fired, 60, "it has a leader, and fires an event")
         async for event in events:

@@ -153,18 +153,18 @@ async def test_queries_cross_both_ways_with_filters_and_relays(cluster: Cluster)
     await until(lambda: second.sees("ours", "alive"), 10, "second sees us")
 
     async def ask(request: QueryRequest) -> list[QueryAcked | QueryAnswered]:
-        return [answer async for answer in ours.query(request)]
+        return [response async for response in ours.query(request)]
 
     timeout_s = stretched(3)  # each query lasts this long, so they run at the same time
-    answers, chosen, theirs = await asyncio.gather(
+    responses, chosen, theirs = await asyncio.gather(
         ask(QueryRequest("greet", wants_acks=True, relay_factor=1, timeout_s=timeout_s)),
         ask(QueryRequest("greet", filters=[TagFilter("role", "^d.$")], timeout_s=timeout_s)),
         first.run("query", f"-timeout={timeout_s:.0f}s", "-relay-factor=1", "-node=ours", "load", "please"),
     )
-    assert {answer.responder for answer in answers if isinstance(answer, QueryAcked)} == {"first", "second", "ours"}
-    texts = {answer.responder: answer.payload for answer in answers if isinstance(answer, QueryAnswered)}
+    assert {response.responder for response in responses if isinstance(response, QueryAcked)} == {"first", "second", "ours"}
+    texts = {response.responder: response.payload for response in responses if isinstance(response, QueryAnswered)}
     assert texts == {"first": b"first says hello", "second": b"second says hello"}
-    assert [answer.responder for answer in chosen] == ["second"]
+    assert [response.responder for response in chosen] == ["second"]
 
     assert "Ack from 'ours'" in theirs
     assert "Successfully contacted all live nodes" in await first.run("reachability")

@@ -106,11 +106,11 @@ async def test_both_apis_answer_alike(cluster: Cluster) -> None:
     for agent in (consul, server):
         await until(partial(has_leader, agent), 60, f"{agent.name} has a leader")
     for method, target in REQUESTS:
-        answers = [await ask(agent, method, target, b"v7") for agent in (consul, server)]
-        theirs, ours = ((answer.status_code, ID.sub("ID", answer.text), answer.headers.get("content-type")) for answer in answers)
+        responses = [await ask(agent, method, target, b"v7") for agent in (consul, server)]
+        theirs, ours = ((response.status_code, ID.sub("ID", response.text), response.headers.get("content-type")) for response in responses)
         # The time of an event depends on how many came before it.
         assert re.sub(r'"LTime": ?\d+', "", str(ours)) == re.sub(r'"LTime": ?\d+', "", str(theirs)), f"{method} {target}"
-        assert answers[0].headers.keys() - answers[1].headers.keys() == set(), f"{method} {target}"
+        assert responses[0].headers.keys() - responses[1].headers.keys() == set(), f"{method} {target}"
     sizes = [await largest(agent) for agent in (consul, server)]
     assert sizes[0] == sizes[1]
 

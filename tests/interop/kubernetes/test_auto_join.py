@@ -69,11 +69,11 @@ def test_a_pod_uses_its_service_account(cluster: ApiServer, monkeypatch: pytest.
 
 def test_a_kubeconfig_may_have_a_certificate_or_a_plugin(cluster: ApiServer) -> None:
     certificate, key = (b64encode((cluster.directory / name).read_bytes()).decode() for name in ("own.crt", "own.key"))
-    answer = {"name": "ANSWER", "value": json.dumps({"status": {"token": READER}})}
+    response = {"name": "ANSWER", "value": json.dumps({"status": {"token": READER}})}
     users: list[dict[str, Any]] = [
         {"client-certificate-data": certificate, "client-key-data": key},
         {"client-certificate": "own.crt", "client-key": "own.key"},
-        {"exec": {"command": "printenv", "args": ["ANSWER"], "env": [answer]}},
+        {"exec": {"command": "printenv", "args": ["ANSWER"], "env": [response]}},
     ]
     for user in users:
         assert list(k8s.addresses({**SERVERS, "kubeconfig": cluster.kubeconfig(user, **{"tls-server-name": "kubernetes"})})) == ON_PODS

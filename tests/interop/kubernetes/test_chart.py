@@ -125,10 +125,10 @@ def test_the_api_server_takes_each_object_and_only_pods_in_the_machines_network_
     cluster: ApiServer, variant: str
 ) -> None:
     for name, item in objects_of(variant).items():
-        answer = cluster.api.post(path_of(item, NAMESPACE), json=item, params={"dryRun": "All", "fieldValidation": "Strict"})
-        assert answer.is_success, f"{name}: {answer.text}"
+        response = cluster.api.post(path_of(item, NAMESPACE), json=item, params={"dryRun": "All", "fieldValidation": "Strict"})
+        assert response.is_success, f"{name}: {response.text}"
         is_privileged = name == "DaemonSet/rostra-client" or (name, variant) == ("StatefulSet/rostra-server", "host network")
-        assert ["PodSecurity" in each for each in answer.headers.get_list("Warning")] == [True] * is_privileged, (name, answer.headers)
+        assert ["PodSecurity" in each for each in response.headers.get_list("Warning")] == [True] * is_privileged, (name, response.headers)
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,7 @@ class Web(http.server.BaseHTTPRequestHandler):
 class Raw(socketserver.StreamRequestHandler):
     """Answers that no decent server gives."""
 
-    ANSWERS = {
+    RESPONSES = {
         b"/cut": b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc",
         b"/nothing": b"",
         b"/loop": b"HTTP/1.1 302 Found\r\nLocation: /loop\r\nContent-Length: 0\r\n\r\n",
@@ -76,7 +76,7 @@ class Raw(socketserver.StreamRequestHandler):
             path = self.rfile.readline().split()[1]
             while self.rfile.readline().strip():
                 pass
-            self.wfile.write(self.ANSWERS[path])
+            self.wfile.write(self.RESPONSES[path])
             if path == b"/hangs":
                 time.sleep(3.0)
 

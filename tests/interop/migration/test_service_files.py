@@ -50,8 +50,8 @@ def same(both: tuple[Deployment, Deployment], question: Callable[[Deployment], A
         assert ours == theirs
         return (ours,)
 
-    (answer,) = eventually(agreed, SOON_S, "both answer the same")
-    return answer
+    (response,) = eventually(agreed, SOON_S, "both answer the same")
+    return response
 
 
 def plain(record: Any) -> Any:
@@ -76,8 +76,8 @@ def test_the_catalog_lists_the_same_services_with_the_same_tags(both: tuple[Depl
 @pytest.mark.parametrize("service", SERVICES)
 @pytest.mark.parametrize("path", ["/v1/catalog/service/", "/v1/health/service/", "/v1/health/checks/"])
 def test_each_service_and_its_checks_are_the_same(both: tuple[Deployment, Deployment], path: str, service: str) -> None:
-    answer = same(both, lambda agent: plain(agent.api.get(path + service).json()))
-    assert answer or (service in ("cache", "elsewhere", "portless") and "checks" in path)
+    response = same(both, lambda agent: plain(agent.api.get(path + service).json()))
+    assert response or (service in ("cache", "elsewhere", "portless") and "checks" in path)
 
 
 def test_the_agents_own_lists_are_the_same(both: tuple[Deployment, Deployment]) -> None:
@@ -100,11 +100,11 @@ def test_the_agents_own_lists_are_the_same(both: tuple[Deployment, Deployment]) 
 )
 def test_dns_answers_are_the_same(both: tuple[Deployment, Deployment], name: str, kind: str) -> None:
     def answered(agent: Deployment) -> tuple[str, list[str], list[str]]:
-        answer = agent.dns.ask(f"{name}.consul", kind)
-        records = sorted(rrset_item.to_text() for rrset in answer.answer for rrset_item in rrset)
+        response = agent.dns.ask(f"{name}.consul", kind)
+        records = sorted(rrset_item.to_text() for rrset in response.answer for rrset_item in rrset)
         addresses = sorted(
-            f"{rrset.name} {item}" for rrset in answer.additional if rrset.rdtype == dns.rdatatype.A for item in map(str, rrset)
+            f"{rrset.name} {item}" for rrset in response.additional if rrset.rdtype == dns.rdatatype.A for item in map(str, rrset)
         )
-        return dns.rcode.to_text(answer.rcode()), records, addresses
+        return dns.rcode.to_text(response.rcode()), records, addresses
 
     same(both, answered)

@@ -40,7 +40,7 @@ AUDIT = 'audit { enabled = true sink "all" { type = "file" format = "json" path 
 
 @dataclass
 class Company:
-    """``before_upgrade`` has the answer of each server to the new auth method, while one of them had version 0.3. ``beside_0_4`` has
+    """``before_upgrade`` has the response of each server to the new auth method, while one of them had version 0.3. ``beside_0_4`` has
     a token from each server, and ``said_at_0_4`` the output of ``rostra login`` at the older one, while that had version 0.4."""
 
     fleet: Guarded
@@ -70,9 +70,9 @@ class Company:
         return ask(self.fleet.servers[1], "", "/v1/acl/oidc/callback", body, method="POST")
 
     def refusal(self, body: dict[str, str], status: int = 403) -> str:
-        answer = self.finish(body)
-        assert answer.status_code == status, answer.text
-        return answer.text
+        response = self.finish(body)
+        assert response.status_code == status, response.text
+        return response.text
 
     def audit(self) -> str:
         return "".join(file.read_text() for file in self.fleet.directory.rglob("audit*.json"))

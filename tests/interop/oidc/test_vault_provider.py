@@ -51,8 +51,8 @@ def test_the_history_names_a_person_of_vault_a_program_of_grant_and_the_first_to
         login = {"AuthMethod": "vault", "ClientNonce": "mine"}
         url = api.ask("POST", "/v1/acl/oidc/auth-url", {**login, "RedirectURI": BACK}).json()["AuthURL"]
         vault.http.headers["X-Vault-Token"] = ada["client_token"]
-        answer = vault.call("GET", f"{PROVIDER}/authorize?{urlsplit(url).query}")  # what Vault's own page asks
-        login |= {"State": answer["state"], "Code": answer["code"], "Iss": ""}
+        response = vault.call("GET", f"{PROVIDER}/authorize?{urlsplit(url).query}")  # what Vault's own page asks
+        login |= {"State": response["state"], "Code": response["code"], "Iss": ""}
         token = api.ask("POST", "/v1/acl/oidc/callback", login).raise_for_status().json()
         assert "token request: 400 Bad Request: invalid_grant" in api.ask("POST", "/v1/acl/oidc/callback", login).text
 

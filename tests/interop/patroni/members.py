@@ -113,8 +113,8 @@ class Member:
     def switch_to(self, other: Member) -> None:
         """Asks this member, which leads, to give up its place."""
         wish = {"leader": self.name, "candidate": other.name}
-        answer = httpx.post(f"http://{self._api}/switchover", json=wish, timeout=60, **PLAIN)
-        assert answer.status_code == httpx.codes.OK, answer.text
+        response = httpx.post(f"http://{self._api}/switchover", json=wish, timeout=60, **PLAIN)
+        assert response.status_code == httpx.codes.OK, response.text
 
     def query(self, sql: str) -> str:
         """The result as ``psql`` prints it. Raises ``OSError`` if the server refuses."""

@@ -16,7 +16,7 @@ Names = Mapping[str, Sequence[str]]
 
 @contextmanager
 def always_in_dns(witness: Machine, names: Names) -> Iterator[None]:
-    """Asks 20 times a second during the block. Every answer must be right."""
+    """Asks 20 times a second during the block. Every response must be right."""
     done = threading.Event()
 
     def ask() -> None:

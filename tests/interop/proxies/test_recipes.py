@@ -101,7 +101,7 @@ def test_a_proxy_follows_checks_and_maintenance(cluster: SecureCluster, program:
     with instance(cluster, "a"), instance(cluster, "b"), proxy(cluster, program, tmp_path) as client:
 
         def answers() -> set[str | int]:
-            return {answer.text if answer.is_success else answer.status_code for answer in (client.get("/") for _ in range(20))}
+            return {response.text if response.is_success else response.status_code for response in (client.get("/") for _ in range(20))}
 
         def after(path: str, *wanted: str | int) -> None:
             cluster.client.api.put(f"/v1/agent/{path}").raise_for_status()

@@ -20,7 +20,7 @@ from .label_cases import OVERLAY, Box
 Result = TypeVar("Result")
 
 PRIVATE: Final = " privately"
-"""Ends the answer of a listener that no other machine could reach."""
+"""Ends the response of a listener that no other machine could reach."""
 _REDIRECT: Final = b"HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n"
 
 
@@ -144,14 +144,14 @@ class StandIn:
                     del self._streams[writer]
                 return
             shown = {key: each for key, each in self._containers.items() if machine in (None, each["Machine"])}
-            answers = {
+            responses = {
                 "/_ping": "OK",
                 "/version": {"ApiVersion": "1.44"},
                 "/networks": [{"Name": OVERLAY, "Driver": "overlay"}, {"Name": "narrow", "Driver": "bridge"}],
                 "/containers/json": [{"Id": key} for key in shown],
                 **{f"/containers/{key}/json": each for key, each in shown.items()},
             }
-            writer.write(_response(200 if path in answers else 404, json.dumps(answers.get(path, {}))))
+            writer.write(_response(200 if path in responses else 404, json.dumps(responses.get(path, {}))))
 
 
 async def _path(reader: asyncio.StreamReader) -> str:

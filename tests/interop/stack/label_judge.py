@@ -66,11 +66,12 @@ class Proxy(Daemon):
     def results(self, requests: Sequence[str], repeats: int) -> Results:
         first = {each: self.ask(each) for each in requests}
         return {
-            each: {answer, *(self.ask(each) for _ in range(repeats if answer.startswith("200") else 0))} for each, answer in first.items()
+            each: {response, *(self.ask(each) for _ in range(repeats if response.startswith("200") else 0))}
+            for each, response in first.items()
         }
 
     def ask(self, request: str) -> str:
-        """Returns the status, the listener and the path that it got, and the headers that middlewares have added to the answer."""
+        """Returns the status, the listener and the path that it got, and the headers that middlewares have added to the response."""
         url = urlsplit(request)
         is_http = url.scheme == "http"
         with socket.socket(type=socket.SOCK_DGRAM if url.scheme == "udp" else socket.SOCK_STREAM) as client:
@@ -137,7 +138,7 @@ class Judge:
         """Also asks for the name of each service: Traefik makes up such a route for an instance without a router."""
         invented = [f"http://{name.replace('_', '-')}/" for name in self.api.get("/v1/catalog/services").json() if "last" not in name]
         direct, through = (each.results([*case.served, *case.others, *invented], len(case.boxes)) for each in (self.direct, self.through))
-        return {request: {each.removesuffix(PRIVATE) for each in answers} for request, answers in direct.items()}, through
+        return {request: {each.removesuffix(PRIVATE) for each in responses} for request, responses in direct.items()}, through
 
     def status(self) -> str:
         verdicts = self.api.get("/v1/console/status").json()["verdicts"]
@@ -148,11 +149,13 @@ class Judge:
         unserved = [request for request in case.served if not all(each.startswith(("200", "401", "418")) for each in direct[request])]
         assert not unserved, f"the Docker provider does not serve {unserved}"
         odd, status = case.odd, self.status()
-        for request, answers in through.items():
+        for request, responses in through.items():
             if odd and request in odd.requests:
-                assert all(odd.project in each for each in answers if each.startswith("200")), f"{request} reaches a stranger: {answers}"
+                assert all(odd.project in each for each in responses if each.startswith("200")), (
+                    f"{request} reaches a stranger: {responses}"
+                )
             else:
-                assert answers == direct[request], f"{request} has another result: {sorted(answers)}, not {sorted(direct[request])}"
+                assert responses == direct[request], f"{request} has another result: {sorted(responses)}, not {sorted(direct[request])}"
         named = set(re.findall(r"container (\S+): ", status))
         if odd:
             assert odd.name in named, f"the status does not name {odd.name}: {status}"

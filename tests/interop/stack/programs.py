@@ -86,10 +86,10 @@ class Daemon:
             self._process = None
 
     def call(self, method: str, path: str, body: Json = None) -> Json:
-        """Returns the JSON of an answer, which must be a success."""
-        answer = self.http.request(method, path, json=body)
-        assert answer.is_success, f"{self.name}: {method} {path}: {answer.status_code} {answer.text}"
-        return answer.json() if answer.content else None
+        """Returns the JSON of a response, which must be a success."""
+        response = self.http.request(method, path, json=body)
+        assert response.is_success, f"{self.name}: {method} {path}: {response.status_code} {response.text}"
+        return response.json() if response.content else None
 
     def command(self, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
         """Runs a command of the program, which must succeed, and returns its output."""

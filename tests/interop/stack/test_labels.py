@@ -65,7 +65,7 @@ def test_replicas_on_a_machine_of_the_released_version_lose_no_route() -> None:
 
             def is_served(case: forms.Case = case) -> bool:
                 direct, through = judge.results(case)
-                return all(answers <= direct[request] for request, answers in through.items()) and not judge.status()
+                return all(responses <= direct[request] for request, responses in through.items()) and not judge.status()
 
             eventually(is_served, LIMIT_S, form.__name__)
 
@@ -140,8 +140,8 @@ def test_guessed_names_route_as_with_both_released_versions() -> None:
 
     def reaches(host: str, *names: str) -> None:
         def compare() -> bool:
-            answers = {judge.through.ask(f"http://{host}/") for _ in range(6)}
-            assert {each.split()[1].partition(":")[0] for each in answers if each.startswith("200")} == set(names), answers
+            responses = {judge.through.ask(f"http://{host}/") for _ in range(6)}
+            assert {each.split()[1].partition(":")[0] for each in responses if each.startswith("200")} == set(names), responses
             return True
 
         eventually(compare, LIMIT_S, f"{host} reaches {names}")

@@ -39,17 +39,17 @@ def discovery(channel: grpc.Channel, name: str) -> Any:
     return kept_open(method, DiscoveryRequest(type_url=ENDPOINTS, resource_names=[name]))
 
 
-def found(answer: DiscoveryResponse) -> list[str] | str:
+def found(response: DiscoveryResponse) -> list[str] | str:
     """The addresses, or the refusal."""
-    if answer.resource_errors:
-        assert not answer.resources
-        return answer.resource_errors[0].error_detail.message
-    places = ClusterLoadAssignment.FromString(answer.resources[0].value).endpoints
+    if response.resource_errors:
+        assert not response.resources
+        return response.resource_errors[0].error_detail.message
+    places = ClusterLoadAssignment.FromString(response.resources[0].value).endpoints
     return [each.endpoint.address.socket_address.address for place in places for each in place.lb_endpoints]
 
 
 def call(address: str, path: str, request: Any = None, *, token: str = "", certificate: Certificate | None = None) -> str:
-    """The name of the status after the first answer. On the wire, all kinds of methods are streams."""
+    """The name of the status after the first response. On the wire, all kinds of methods are streams."""
     if certificate is None:
         channel = grpc.insecure_channel(address)
     else:

@@ -79,8 +79,8 @@ class Guarded(Fleet):
         return token
 
     def delete(self, token: Token, node: Node | None = None) -> None:
-        answer = (node or self.up[0]).api.ask("DELETE", f"/v1/acl/token/{token.accessor}")
-        assert answer.status_code == 200, answer.text
+        response = (node or self.up[0]).api.ask("DELETE", f"/v1/acl/token/{token.accessor}")
+        assert response.status_code == 200, response.text
 
     def start(self) -> None:
         """Keeps what those said that have ended."""

@@ -64,11 +64,11 @@ class Marked:
         """Reads only the body of an error, or of a transaction: other answers may have values, or no end."""
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
         headers = {"X-Consul-Token": token, **headers}
-        with self.http.stream(method, target, content=content, headers=headers) as answer:
-            text = answer.read().decode(errors="replace") if answer.status_code >= 400 else ""
-            shown = {name: value for name, value in answer.headers.items() if name != "location"}
-        self.errors.append(f"{method} {FOUND.sub('', target)}: {answer.status_code} {text} {shown}")
-        return answer.status_code
+        with self.http.stream(method, target, content=content, headers=headers) as response:
+            text = response.read().decode(errors="replace") if response.status_code >= 400 else ""
+            shown = {name: value for name, value in response.headers.items() if name != "location"}
+        self.errors.append(f"{method} {FOUND.sub('', target)}: {response.status_code} {text} {shown}")
+        return response.status_code
 
     def assert_clean(self) -> None:
         """Searches everything that the agent has told."""
@@ -216,12 +216,12 @@ def test_no_method_repeats_a_secret_or_a_value(marked: Marked) -> None:
             ]
             for token in (WEAK, UNKNOWN) if method.name in ENDING else (ROOT, WEAK, UNKNOWN):
                 for request in (*good, good[0][:-3], b"\x0a\x7f" + VALUE.encode(), good[0].replace(b"-4000", b"\xff4000")):
-                    answers = call(iter([request]), metadata=[("x-consul-token", token)], timeout=1.0)
+                    responses = call(iter([request]), metadata=[("x-consul-token", token)], timeout=1.0)
                     try:
-                        next(answers, None)
+                        next(responses, None)
                     except grpc.RpcError:
-                        codes.add(answers.code())
-                        marked.errors.append(f"{method.name}: {answers.details()} {answers.trailing_metadata()}")
-                    answers.cancel()
+                        codes.add(responses.code())
+                        marked.errors.append(f"{method.name}: {responses.details()} {responses.trailing_metadata()}")
+                    responses.cancel()
     assert codes >= {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED}
     marked.assert_clean()

@@ -34,9 +34,9 @@ def waiting(node, secret: str, path: str) -> Iterator[Future[httpx.Response]]:
     """A blocking query that has begun to wait."""
     before, index = waits(node), index_of(ask(node, secret, path))
     with ThreadPoolExecutor(1) as pool:
-        answer = pool.submit(ask, node, secret, f"{path}{'&' if '?' in path else '?'}index={index}&wait=60s", within_s=70)
+        response = pool.submit(ask, node, secret, f"{path}{'&' if '?' in path else '?'}index={index}&wait=60s", within_s=70)
         eventually(lambda: waits(node) > before, SOON_S, "the query waits")
-        yield answer
+        yield response
 
 
 def test_a_token_works_at_every_agent_at_once_and_is_refused_as_soon_as_it_is_deleted(fleet: Guarded) -> None:
@@ -76,9 +76,9 @@ def test_a_waiting_query_ends_with_403_when_its_token_is_deleted(fleet: Guarded,
     fleet.up[0].api.put("/v1/kv/watched", "x")
     for node in (fleet.followers()[0], fleet.nodes["extend-cache"]):
         token = fleet.create(f"{READ} {FIND}")
-        with waiting(node, token.secret, path) as answer:
+        with waiting(node, token.secret, path) as response:
             fleet.delete(token)
-            found = answer.result(SOON_S)
+            found = response.result(SOON_S)
         assert (found.status_code, found.text) == (REFUSED, "ACL not found")
 
 
@@ -87,10 +87,10 @@ def test_a_waiting_query_wakes_when_its_permissions_change(fleet: Guarded) -> No
     (link,) = fleet.up[0].api.get(f"/v1/acl/token/{token.accessor}").json()["Policies"]
     for node, rules in ((fleet.followers()[0], FIND), (fleet.nodes["extend-cache"], 'node_prefix "" { policy = "read" }')):
         before = set(ask(node, token.secret, "/v1/catalog/services").json())
-        with waiting(node, token.secret, "/v1/catalog/services") as answer:
+        with waiting(node, token.secret, "/v1/catalog/services") as response:
             changed = fleet.up[0].api.put(f"/v1/acl/policy/{link['ID']}", {**link, "Rules": rules})
             assert changed.status_code == 200, changed.text
-            assert set(answer.result(SOON_S).json()) == {"consul"} - before
+            assert set(response.result(SOON_S).json()) == {"consul"} - before
     fleet.delete(token)
 
 

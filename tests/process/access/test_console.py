@@ -87,18 +87,18 @@ def test_every_answer_says_what_the_token_may_hide_whatever_exists(fleet: Guarde
     reader, node = fleet.create(WEB_ONLY), fleet.nodes["extend-cache"]
     for path, expected in HIDDEN_FROM_WEB.items():
         for secret, hidden in ((reader.secret, expected), (ROOT, [])):
-            answer = ask(node, secret, f"/v1/console/{path}")
-            assert (answer.json()["hidden"], "X-Consul-Results-Filtered-By-ACLs" in answer.headers) == (hidden, bool(hidden)), path
+            response = ask(node, secret, f"/v1/console/{path}")
+            assert (response.json()["hidden"], "X-Consul-Results-Filtered-By-ACLs" in response.headers) == (hidden, bool(hidden)), path
         assert ask(node, "", f"/v1/console/{path}").json()["hidden"], path
     fleet.delete(reader)
 
 
 @contextmanager
 def stream(node: Deployment, secret: str, name: str = "services") -> Iterator[tuple[Any, Iterator[str]]]:
-    """The first answer in the stream of a list, and the lines after it."""
+    """The first response in the stream of a list, and the lines after it."""
     url, headers = f"http://{node.api.address}/v1/console/watch?list={name}", {"X-Consul-Token": secret}
-    with httpx.stream("GET", url, headers=headers, timeout=30, **PLAIN) as answer:
-        lines = answer.iter_lines()
+    with httpx.stream("GET", url, headers=headers, timeout=30, **PLAIN) as response:
+        lines = response.iter_lines()
         assert next(lines) == "event: all"
         yield json.loads(next(lines).removeprefix("data: ")), lines
 

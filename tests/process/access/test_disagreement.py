@@ -181,8 +181,8 @@ def test_a_server_without_the_block_refuses_everything_and_says_why(mixed: Mixed
         odd.only.wait_for_line(f"ERROR.*refuses all requests.*{reason}", 30)
         eventually(lambda: reason in put(odd, "").text, 30, "the error names the server")
         for path in ("/v1/kv/a", "/v1/kv/a?stale", "/v1/catalog/nodes?stale", "/v1/snapshot?stale", "/v1/agent/members", KEYRING, RAFT):
-            answer = ask(odd, "", path, within_s=20.0)
-            assert (answer.status_code, reason in answer.text) == (500, True), path
+            response = ask(odd, "", path, within_s=20.0)
+            assert (response.status_code, reason in response.text) == (500, True), path
         for address in (odd.grpc_address, odd.server_address):
             code, text = grpc_put(address)
             assert (code, reason in text) == ("UNAVAILABLE", True)
@@ -213,8 +213,8 @@ def test_without_a_leader_operators_still_see_the_servers_but_without_a_server_n
     last.kill()
     restart(client)
     for query in ("", "?local-only=true"):
-        answer = ask(client, "", KEYRING + query, within_s=30.0)
-        assert (answer.status_code, KEY in answer.text) == (500, False)
+        response = ask(client, "", KEYRING + query, within_s=30.0)
+        assert (response.status_code, KEY in response.text) == (500, False)
     assert "client" in client.alive()  # it must be possible to join a cluster
 
 
@@ -249,8 +249,8 @@ def test_it_is_switched_on_and_off_one_agent_at_a_time_without_an_outage(tmp_pat
                 fleet.leader()
                 for each in fleet.nodes.values():
                     for secret in secrets:
-                        answers = [put(each, secret), *(ask(each, secret, path) for path in ("/v1/kv/a", "/v1/agent/self", RAFT))]
-                        assert [answer.text for answer in answers if answer.status_code != 200] == [], (flags, node.node, each.node)
+                        responses = [put(each, secret), *(ask(each, secret, path) for path in ("/v1/kv/a", "/v1/agent/self", RAFT))]
+                        assert [response.text for response in responses if response.status_code != 200] == [], (flags, node.node, each.node)
                         assert len(ask(each, secret, "/v1/catalog/nodes").json()) == 4
                 assert "refuses all requests" not in fleet.output
             if flags == (ON,):
@@ -330,8 +330,12 @@ def test_a_catalog_without_the_block_does_not_open_the_node(tmp_path: Path, with
     with started(six_processes(tmp_path), without) as node:
         reason = f"the catalog of node split lacks the acl block, but the {enforcing} of node split enforces access control"
         node.running["gateway"].wait_for_line(reason, 30)
-        for answer in (put(node, ""), put(node, ROOT), *(ask(node, "", path) for path in ("/v1/kv/a?stale", KEYRING, "/v1/agent/members"))):
-            assert (answer.status_code, reason in answer.text) == (500, True), answer.request
+        for response in (
+            put(node, ""),
+            put(node, ROOT),
+            *(ask(node, "", path) for path in ("/v1/kv/a?stale", KEYRING, "/v1/agent/members")),
+        ):
+            assert (response.status_code, reason in response.text) == (500, True), response.request
         code, text = grpc_put(node.grpc_address)
         assert (code, reason in text) == ("UNAVAILABLE", True)
         assert [is_ready(node, name) for name in ("gateway", "dns", "local")] == [False] * 3

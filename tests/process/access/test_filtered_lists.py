@@ -82,7 +82,7 @@ class Token:
 
 
 def lists(names: dict[str, str]) -> Iterator[str]:
-    """A request for each route with a right that hides. The console names what is hidden in its answers, and has its own tests."""
+    """A request for each route with a right that hides. The console names what is hidden in its responses, and has its own tests."""
     for route in TABLE.routes:
         permissions = (*route.permissions, *(route.permissions_if[1] if route.permissions_if else ()))
         if any(right.hides for right in permissions) and not route.path.startswith("/v1/console/"):
@@ -97,7 +97,7 @@ def test_every_route_that_hides_says_so(node: Deployment, names: dict[str, str])
     nothing, paths = Token(node, READ % "other/").secret, list(lists(names))
     assert {"/v1/kv/app/?keys&index=1&wait=1ms", "/v1/event/list?&", "/v1/agent/checks?&"} <= set(paths)
     for _ in range(2):  # a repeated read may take another way
-        assert [path for path in paths if HEADER in (answer := ask(node, ROOT, path)).headers or answer.status_code != 200] == []
+        assert [path for path in paths if HEADER in (response := ask(node, ROOT, path)).headers or response.status_code != 200] == []
         assert [path for path in paths if ask(node, nothing, path).headers.get(HEADER) != "true"] == []
 
 
@@ -107,8 +107,8 @@ def test_the_rules_below_the_prefix_decide_for_keys(node: Deployment, names: dic
     whole, part = Token(node, READ % "app/").secret, Token(node, READ % "app/" + DENY % "app/unused/").secret
 
     def found(secret: str, prefix: str) -> tuple[int, bool]:
-        answer = ask(node, secret, f"/v1/kv/{prefix}?{query}&wait=1ms")
-        return answer.status_code, HEADER in answer.headers
+        response = ask(node, secret, f"/v1/kv/{prefix}?{query}&wait=1ms")
+        return response.status_code, HEADER in response.headers
 
     assert [found(whole, "app/"), found(part, "app/"), found(part, "app/none/")] == [(200, False), (200, True), (404, False)]
     assert found(whole, "top/") == found(whole, "missing/") == (404, True)
@@ -118,8 +118,8 @@ def test_a_transaction_says_if_its_reads_may_hide(node: Deployment, names: dict[
     secret = Token(node, 'key_prefix "own/" { policy = "write" }').secret
     for write in ([], [{"KV": {"Verb": "set", "Key": "own/a"}}]):
         for verb, key, hides in (("get-tree", "own/", False), ("get-tree", "app/", True), ("get", "app/a", True)):
-            answer = ask(node, secret, "/v1/txn", [*write, {"KV": {"Verb": verb, "Key": key}}], method="PUT")
-            assert (answer.status_code, HEADER in answer.headers) == (200, hides), (write, verb, key)
+            response = ask(node, secret, "/v1/txn", [*write, {"KV": {"Verb": verb, "Key": key}}], method="PUT")
+            assert (response.status_code, HEADER in response.headers) == (200, hides), (write, verb, key)
 
 
 def test_lists_and_watches_say_so_over_grpc(node: Deployment, names: dict[str, str]) -> None:
@@ -154,8 +154,8 @@ def test_lists_and_watches_say_so_over_grpc(node: Deployment, names: dict[str, s
         ]
         for secret, hides in ((ROOT, False), (Token(node, READ % "other/").secret, True)):
             for call, request in calls:
-                answer = call(request, metadata=[("x-consul-token", secret)], timeout=10)
-                first = next(answer) if isinstance(answer, Iterator) else answer
+                response = call(request, metadata=[("x-consul-token", secret)], timeout=10)
+                first = next(response) if isinstance(response, Iterator) else response
                 assert getattr(first, "meta", first).may_hide is hides, type(request)
 
 

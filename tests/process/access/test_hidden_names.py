@@ -73,8 +73,8 @@ def test_the_console_names_keys_only_to_a_token_that_may_list_them(node: Deploym
     assert status(node, reader, f"/v1/kv/{NAME}") == 200
     for path in ("now", "changes", "changes?kind=key", "locks", "find?q=app"):
         assert NAME in ask(node, lister, f"/v1/console/{path}").text, path
-        answer = ask(node, reader, f"/v1/console/{path}")
-        assert (NAME in answer.text, "key" in answer.json()["hidden"]) == (False, True), path
+        response = ask(node, reader, f"/v1/console/{path}")
+        assert (NAME in response.text, "key" in response.json()["hidden"]) == (False, True), path
     assert sum(ask(node, reader, "/v1/console/changes?kind=key").json()["per_step"]) == 0
     assert "key" not in ask(node, reader, "/v1/console/changes?service=web").json()["hidden"]
 

@@ -71,7 +71,7 @@ def test_the_management_token_may_be_the_recovery_token(node: Deployment) -> Non
 
 
 def answers(node: Deployment, query: str, headers: dict[str, str]) -> set[tuple[int, str]]:
-    """The answers on the ways through the gateway, the agent and the catalog, without the bodies of successes."""
+    """The responses on the ways through the gateway, the agent and the catalog, without the bodies of successes."""
     requests = [("GET", OWN), ("GET", KEY), ("PUT", KEY), ("GET", "/v1/agent/services"), ("GET", "/v1/acl/token/self")]
     found = [node.api.ask(method, f"{path}?{query}", headers={"X-Consul-Token": "", **headers}) for method, path in requests]
     return {(each.status_code, "" if each.is_success else each.text) for each in found}

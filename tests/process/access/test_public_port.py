@@ -130,7 +130,7 @@ def test_writers_and_blocked_endpoints_are_those_of_http(tmp_path: Path, is_spli
         with kept_open(streams.Watch, *watch(catalog_stream_pb2.TOPIC_KIND_KEYS, "sec")) as call:
             assert error_of(lambda: list(call))[0] is DENIED
         with kept_open(streams.Watch, *watch(catalog_stream_pb2.TOPIC_KIND_NODES)) as call:
-            assert next(answer.snapshot.entries for answer in call if answer.HasField("snapshot"))
+            assert next(response.snapshot.entries for response in call if response.HasField("snapshot"))
         with discovery(channel, "consul") as call:
             assert found(next(call)) == ["127.0.0.1"]
         assert "Traceback" not in node.output
@@ -140,7 +140,7 @@ def test_a_listed_network_writes(tmp_path: Path) -> None:
     with unmentioned(tmp_path, "-allow-write-http-from=127.0.0.0/8") as node, grpc.insecure_channel(PORT) as channel:
         KeyValueServiceStub(channel).PutKey(keys_pb2.PutKeyRequest(key=b"a"), timeout=LIMIT_S)
         with kept_open(CatalogStreamServiceStub(channel).Write, *write(b"b")) as call:
-            assert next(answer.results.results[0].index for answer in call if answer.HasField("results"))
+            assert next(response.results.results[0].index for response in call if response.HasField("results"))
         assert node.api.get("/v1/kv/?keys").json() == ["a", "b"]
 
 
@@ -227,7 +227,7 @@ def test_every_stream_without_a_token_ends_with_the_default_token(agent: Node, a
         eventually(lambda: "Session" not in agent.api.get(f"/v1/kv/{name}").json()[0], LIMIT_S, "the lock is free")
         assert error_of(lambda: keys.PutKey(keys_pb2.PutKeyRequest(key=b"a"), timeout=LIMIT_S))[0] is DENIED
         assert agent.api.put(f"/v1/kv/{name}/own", "still watched").is_success
-        assert any("still watched" in str(answer) for answer in own)
+        assert any("still watched" in str(response) for response in own)
     assert "Traceback" not in agent.output
 
 

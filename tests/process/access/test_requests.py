@@ -66,7 +66,7 @@ def restart(node: Deployment, program: Program) -> None:
 
 
 def call(node: Deployment, method: str, request_id: bytes, secret: str = "", datacenter: str = "", **fields: Any) -> Any:
-    """The answer, or the code of the error."""
+    """The response, or the code of the error."""
     module, stub = (keys_pb2, keys_pb2_grpc.KeyValueServiceStub) if method == "PutKey" else (acl_pb2, acl_pb2_grpc.AclServiceStub)
     request = getattr(module, f"{method}Request")(header={"request_id": request_id, "datacenter": datacenter}, **fields)
     with grpc.insecure_channel(node.grpc_address) as channel:
@@ -151,7 +151,7 @@ def test_a_cluster_of_both_versions(tmp_path: Path, released: Program) -> None:
 
 
 def test_requests_without_a_token_leave_the_log_alone(tmp_path: Path) -> None:
-    """The answers are those of Consul 1.8.7."""
+    """The responses are those of Consul 1.8.7."""
     node, unknown = six_processes(tmp_path), str(uuid.uuid4())
     node.commands = {name: [*command, DENY] for name, command in node.commands.items()}
     query = {"Session": unknown, "Service": {"Service": "web"}}
@@ -171,8 +171,8 @@ def test_requests_without_a_token_leave_the_log_alone(tmp_path: Path) -> None:
             ("POST", "acl/login", {"AuthMethod": "x", "BearerToken": "y"}, REFUSED, "ACL not found"),
             ("PUT", "catalog/deregister", {"Node": "none"}, REFUSED, "Permission denied"),
         ]:
-            answer = ask(node, "", f"/v1/{path}", body, method=method)
-            assert (answer.status_code, text in answer.text) == (status, True), (path, answer.text)
+            response = ask(node, "", f"/v1/{path}", body, method=method)
+            assert (response.status_code, text in response.text) == (status, True), (path, response.text)
         assert last_index(node, root) == before + 1
 
 
@@ -185,8 +185,8 @@ def test_a_wrong_secret_does_not_use_the_bootstrap_up(tmp_path: Path) -> None:
             ({"BootstrapSecret": 7}, 400, "BootstrapSecret"),
             (SECRET, 400, "decoding failed"),
         ]:
-            answer = bootstrap(node, body)
-            assert (answer.status_code, text in answer.text, SECRET[:-1] in answer.text) == (status, True, False), answer.text
+            response = bootstrap(node, body)
+            assert (response.status_code, text in response.text, SECRET[:-1] in response.text) == (status, True, False), response.text
         path = tmp_path / "secret"
         for content, argument, text in [("", path, "is empty"), (SECRET[:-1], path, "not a UUID"), ("", SECRET, "must be a file")]:
             path.write_text(content)

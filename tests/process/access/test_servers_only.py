@@ -51,9 +51,9 @@ def open_to(address: str, listener: ListenerKind = ListenerKind.SERVER_PORT, **c
 
 def put(server: Machine, path: str, body: Any) -> Any:
     def ask() -> Any:
-        answer = server.api.ask("PUT", path, body, headers={"X-Consul-Token": ROOT})
-        assert answer.status_code == 200, answer.text
-        return answer.json()
+        response = server.api.ask("PUT", path, body, headers={"X-Consul-Token": ROOT})
+        assert response.status_code == 200, response.text
+        return response.json()
 
     return eventually(ask, 30, f"{server.name} writes {path}")
 

@@ -23,9 +23,9 @@ def offer(agent: Machine, token: str) -> None:
 
 @contextmanager
 def traffic(agent: Machine, token: str) -> Iterator[list[set[str]]]:
-    """Writes, reads and asks DNS without a break. No request may fail, and the agent's own instance is in every answer. Yields the
-    answers of DNS so far."""
-    api, done, failures, answers = Api(agent.api.address), threading.Event(), [], []
+    """Writes, reads and asks DNS without a break. No request may fail, and the agent's own instance is in every response. Yields the
+    responses of DNS so far."""
+    api, done, failures, responses = Api(agent.api.address), threading.Event(), [], []
     api.act_for(token)
 
     def work() -> None:
@@ -33,8 +33,8 @@ def traffic(agent: Machine, token: str) -> Iterator[list[set[str]]]:
             try:
                 api.put("/v1/kv/traffic", number, within_s=30).raise_for_status()
                 assert api.get("/v1/kv/traffic?raw", within_s=30).text == str(number)
-                answers.append(set(agent.dns.addresses(SERVICE, tcp=True, within_s=30)))
-                assert agent.host in answers[-1]
+                responses.append(set(agent.dns.addresses(SERVICE, tcp=True, within_s=30)))
+                assert agent.host in responses[-1]
             except Exception as error:
                 failures.append(error)
             if done.wait(0.2):
@@ -43,10 +43,10 @@ def traffic(agent: Machine, token: str) -> Iterator[list[set[str]]]:
     worker = threading.Thread(target=work)
     worker.start()
     try:
-        yield answers
+        yield responses
     finally:
         done.set()
         worker.join()
         api.close()
     assert failures == []
-    assert answers
+    assert responses

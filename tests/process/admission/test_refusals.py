@@ -155,8 +155,8 @@ def test_without_a_server_a_valid_token_gets_an_error_that_clients_repeat(tmp_pa
         unchecked = "rpc error getting client: no server answers, so the token cannot be checked"
         eventually(lambda: "no server answers" in client.api.get("/v1/kv/serves").text, SOON_S)
         for path in ("/v1/kv/serves", "/v1/health/service/web?stale", "/v1/agent/services"):
-            answer = client.api.get(path)
-            assert (answer.status_code, answer.text) == (500, unchecked)
+            response = client.api.get(path)
+            assert (response.status_code, response.text) == (500, unchecked)
         assert client.dns.code("server.node.consul") == "SERVFAIL"
         request = keys_pb2.GetKeysRequest(keys=[b"serves"])
         with grpc.insecure_channel(f"{client.host}:{site.ports.grpc}") as channel, pytest.raises(grpc.RpcError) as raised:

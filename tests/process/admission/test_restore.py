@@ -97,12 +97,12 @@ def test_init_from_restores_before_it_serves_or_saves_and_finishes_after_a_crash
         site.token = new.admin_token
         new.start().api.act_for(site.token)
 
-        def first_answer() -> object:
+        def first_response() -> object:
             assert client.dns.addresses("web.service.consul") == [client.host]
-            answer = new.api.get("/v1/kv/k/?keys&stale")
-            return answer if answer.status_code < 500 else None
+            response = new.api.get("/v1/kv/k/?keys&stale")
+            return response if response.status_code < 500 else None
 
-        assert len(eventually(first_answer, SOON_S).json()) == 40 * 64
+        assert len(eventually(first_response, SOON_S).json()) == 40 * 64
         eventually(lambda: new.dns.addresses("web.service.consul") == [client.host], SOON_S, "the client has returned")
         client.serves()
         assert is_valid(client, old_token)

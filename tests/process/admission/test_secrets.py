@@ -42,14 +42,14 @@ def living(machine: Machine) -> set[str]:
 @contextmanager
 def traffic_on(machine: Machine) -> Iterator[None]:
     """Writes, reads and DNS, none of which may fail."""
-    done, answers = threading.Event(), []
+    done, responses = threading.Event(), []
 
     def ask() -> None:
         while not done.wait(0.1):
             try:
-                answers.append(tuple(machine.dns.addresses(f"{machine.name}.node.consul")))
+                responses.append(tuple(machine.dns.addresses(f"{machine.name}.node.consul")))
             except Exception as error:
-                answers.append((repr(error),))
+                responses.append((repr(error),))
 
     worker = threading.Thread(target=ask)
     worker.start()
@@ -59,7 +59,7 @@ def traffic_on(machine: Machine) -> Iterator[None]:
     finally:
         done.set()
         worker.join()
-    assert set(answers) == {(machine.host,)}
+    assert set(responses) == {(machine.host,)}
 
 
 @pytest.mark.timeout(600)

@@ -165,10 +165,10 @@ def test_a_servers_directory_gives_everything_until_the_authority_is_changed(sit
         report = Renew("server", public_part(shown).decode(), token, epoch=0)
         trust = client_context(authorities=stolen.certificate.decode())
         try:
-            answer = asyncio.run(ask(f"{server.host}:{site.admission_port}", trust, "server.dc1.consul", partial(request, report)))
+            response = asyncio.run(ask(f"{server.host}:{site.admission_port}", trust, "server.dc1.consul", partial(request, report)))
         except PermissionDenied:
             return False
-        return answer.heritage is not None
+        return response.heritage is not None
 
     other_server = x509.load_pem_x509_certificate(forged.certificate).public_bytes(Encoding.DER)
     assert not fetches(forged.key, lambda report, to: signed(report, forged.key, to))

@@ -135,18 +135,18 @@ def live_through_the_year(site: Site, invitation: str, server_flags: list[str]) 
     backup = str(site.directory / "before.snap")
     desk.cli("snapshot", "save", backup)
 
-    with traffic(web, site.token) as answers:
+    with traffic(web, site.token) as responses:
         offer(late.start(f"-invite={invitation}").serves(), honest["SecretID"])
         known_keys = gossip_keys(stolen)
         told = desk.run("node", "remove", "-revoke-invitation", "stolen")
         assert told.returncode == 0, told.stderr
         assert "shop" in told.stdout + told.stderr
-        eventually(lambda: stolen.host not in answers[-1], REMOVAL_S)
-        since_removal = len(answers)
+        eventually(lambda: stolen.host not in responses[-1], REMOVAL_S)
+        since_removal = len(responses)
         gets_nothing(site, stolen, lost["SecretID"], known_keys)  # although the token of its service is still valid
         desk.cli("acl", "token", "delete", "-id", lost["AccessorID"])
         desk.cli("kv", "delete", "kept")
-    assert [each for each in answers[since_removal:] if stolen.host in each] == []
+    assert [each for each in responses[since_removal:] if stolen.host in each] == []
 
     restored = desk.run("snapshot", "restore", backup)
     assert restored.returncode == 0, restored.stderr
@@ -156,7 +156,7 @@ def live_through_the_year(site: Site, invitation: str, server_flags: list[str]) 
     finds(late.serves(), web, away, late)
     finds(web, web, away, late)
 
-    with traffic(web, site.token) as answers:
+    with traffic(web, site.token) as responses:
         away.stop()
         before = gossip_keys(desk), admission_file(desk, "authority.pem")
         desk.cli("rotate", "gossip-key")
@@ -184,7 +184,7 @@ def live_through_the_year(site: Site, invitation: str, server_flags: list[str]) 
         shutil.rmtree(stolen.data)
         assert stolen.start(program=prepared_rostra()).process.wait(SOON_S) == 1
         assert "revoked" in stolen.process.output
-    assert [each for each in answers if stolen.host in each] == []
+    assert [each for each in responses if stolen.host in each] == []
     listed = {each["Node"] for each in json.loads(desk.cli("node", "list", "-format=json"))}
     assert listed >= {*NEW, "web", "away", "late", "last"}
     assert "stolen" not in listed
@@ -196,10 +196,10 @@ def gets_nothing(site: Site, stolen: Machine, token: str, known_keys: set[str]) 
     for secret in (token, json.loads(admission_file(stolen, "node.json"))["token"]):
         headers = {"X-Consul-Token": secret}
         try:
-            answer = stolen.api.get("/v1/catalog/nodes?consistent", headers=headers, within_s=2)
+            response = stolen.api.get("/v1/catalog/nodes?consistent", headers=headers, within_s=2)
         except httpx.TimeoutException:
             continue  # it still looks for a server
-        assert not answer.is_success, answer.text
+        assert not response.is_success, response.text
     assert gossip_keys(stolen) == known_keys
     assert not known_keys & gossip_keys(site["web"])
     assert site["web"].api.get("/v1/catalog/node/stolen").json() is None

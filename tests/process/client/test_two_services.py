@@ -60,8 +60,8 @@ def test_no_request_fails_while_instances_are_killed_and_restarted(rostra_agent:
         with closing(HTTPConnection("127.0.0.1", front, timeout=stretched(30.0))) as connection:
             for number in range(count):
                 connection.request("GET", "/offers/tea")
-                answer = connection.getresponse()
-                outcomes.append(json.load(answer)["shop"] if answer.status == 200 else answer.read().decode())
+                response = connection.getresponse()
+                outcomes.append(json.load(response)["shop"] if response.status == 200 else response.read().decode())
                 if number % 25 == 0:
                     http.get("http://shop/prices/tea").raise_for_status()
 

@@ -52,9 +52,9 @@ def records(node: Node) -> list[Any]:
 
 
 def made(node: Node, kind: str, **body: Any) -> dict[str, Any]:
-    answer = node.api.put(f"/v1/acl/{kind}", body)
-    assert answer.status_code == 200, answer.text
-    return answer.json()
+    response = node.api.put(f"/v1/acl/{kind}", body)
+    assert response.status_code == 200, response.text
+    return response.json()
 
 
 def reads_keys(node: Node, token: dict[str, Any]) -> bool:
@@ -93,9 +93,9 @@ def test_questions_about_permissions_are_answered_by_the_datacenter_that_they_na
     headers = {"X-Consul-Token": token["SecretID"]}
     for datacenter, is_allowed in (("dc1", False), ("dc2", True)):
         question = [{"Resource": "key", "Access": "read"}]
-        (answer,) = one.api.ask("POST", f"/v1/internal/acl/authorize?dc={datacenter}", question, headers=headers).json()
+        (response,) = one.api.ask("POST", f"/v1/internal/acl/authorize?dc={datacenter}", question, headers=headers).json()
         explained = one.api.ask("PUT", f"/v1/acl/explain?dc={datacenter}", {"Path": "/v1/kv/x"}, headers=headers).json()
-        assert (answer["Allow"], explained["Allowed"]) == (is_allowed, is_allowed)
+        assert (response["Allow"], explained["Allowed"]) == (is_allowed, is_allowed)
 
 
 def test_a_restored_backup_brings_no_deleted_token_back(joined: tuple[Node, Fleet], tmp_path: Path) -> None:
@@ -132,5 +132,5 @@ def test_without_the_primary_datacenter_everything_stays(joined: tuple[Node, Fle
 
 
 def _made(node: Node) -> str:
-    answer = node.api.put("/v1/acl/policy", {"Name": "after"})
-    return "after" if answer.status_code == 200 else ""
+    response = node.api.put("/v1/acl/policy", {"Name": "after"})
+    return "after" if response.status_code == 200 else ""

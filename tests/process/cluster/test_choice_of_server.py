@@ -152,16 +152,16 @@ def test_a_removed_address_does_not_return_while_two_servers_are_well(fleet: Fle
     client, service = fleet.nodes["busy"], f"db-{uuid.uuid4()}"
     deploy(client, service, OLD)
     all_show(fleet.servers, service, OLD)
-    all_show([client], service, OLD)  # a question, whose answer is kept
+    all_show([client], service, OLD)  # a question, whose response is kept
     deploy(client, service, NEW)
     all_show(fleet.servers, service, NEW)
     stopped = server_of(client, fleet)
     stopped.hang()
     try:
         watch = Stopwatch()
-        answer = eventually(lambda: addresses(client, service), SOON_S, "an answer")
-        print(f"\n{watch.elapsed_s:5.1f} s: {answer}")
-        assert answer == [NEW]
+        response = eventually(lambda: addresses(client, service), SOON_S, "an answer")
+        print(f"\n{watch.elapsed_s:5.1f} s: {response}")
+        assert response == [NEW]
     finally:
         stopped.go_on()
 

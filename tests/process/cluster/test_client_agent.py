@@ -133,12 +133,12 @@ def test_a_program_of_another_machine_registers_at_the_client(fleet: Fleet, clie
     registration = catalog_pb2.Registration(node=node, service=catalog_pb2.Service(name="far", port=80))
     messages: SimpleQueue[RegisterProgramRequest | None] = SimpleQueue()
     with grpc.insecure_channel(client.grpc_address) as channel:
-        answers = RegistrationServiceStub(channel).RegisterProgram(iter(messages.get, None), timeout=2 * SOON_S)
+        responses = RegistrationServiceStub(channel).RegisterProgram(iter(messages.get, None), timeout=2 * SOON_S)
         messages.put(RegisterProgramRequest(registration=registration))
-        next(answers)
+        next(responses)
         everywhere(fleet, {"consul", "far"})
         messages.put(RegisterProgramRequest(leaves=True))
-        assert list(answers)
+        assert list(responses)
         messages.put(None)
     everywhere(fleet, {"consul"})
 

@@ -31,8 +31,8 @@ def test_a_server_with_no_way_to_start_a_cluster_is_joined_later(tmp_path: Path)
         second.start()
         second.process.wait_for_line("waits for rostra join", 30.0)
         eventually(lambda: second.leader() == "" and first.leader(), 30.0)
-        answer = second.api.put(f"/v1/agent/join/{first.host}:{first.ports.serf_lan}")
-        assert answer.status_code == 200, answer.text
+        response = second.api.put(f"/v1/agent/join/{first.host}:{first.ports.serf_lan}")
+        assert response.status_code == 200, response.text
         servers.wait_for_voters(2)
     finally:
         servers.stop()
@@ -98,8 +98,8 @@ def test_addresses_of_another_datacenter_are_translated(name: str, tmp_path: Pat
         eventually(lambda: dns.addresses("n.node.dc2.consul") == ["203.0.113.9"], 30.0)
         assert dns.addresses("n.node.dc2.consul", "AAAA") == ["2001:db8::1"]
         for server, path, header in ((near, "", "true"), (far, "?dc=dc1", None)):
-            answer = server.api.get(f"/v1/catalog/node/n{path}")
-            assert (answer.json()["Node"]["Address"], answer.headers.get("X-Consul-Translate-Addresses")) == ("10.2.0.1", header)
+            response = server.api.get(f"/v1/catalog/node/n{path}")
+            assert (response.json()["Node"]["Address"], response.headers.get("X-Consul-Translate-Addresses")) == ("10.2.0.1", header)
     finally:
         one.stop()
         two.stop()

@@ -81,13 +81,13 @@ def joined(directory, *, form=AGENTS, on_etcd=False, older=()):
 
 
 def made(node, kind, **body):
-    answer = node.api.put(f"/v1/acl/{kind}", body)
-    assert answer.status_code == 200, answer.text
-    return answer.json()
+    response = node.api.put(f"/v1/acl/{kind}", body)
+    assert response.status_code == 200, response.text
+    return response.json()
 
 
-def is_done(answer) -> bool:
-    return answer.status_code == 200
+def is_done(response) -> bool:
+    return response.status_code == 200
 
 
 def move_db(server, address) -> bool:

@@ -45,8 +45,8 @@ def test_a_removed_gossip_key_is_gone_in_every_datacenter(nodes) -> None:
     near, client, far = nodes
     for asked, old, new in ((client, FIRST, SECOND), (far, SECOND, THIRD)):
         for method, key in (("POST", new), ("PUT", new), ("DELETE", old), ("DELETE", old)):
-            answer = asked.api.ask(method, KEYRING, {"Key": key}, within_s=SOON_S)
-            assert answer.status_code == 200, answer.text
+            response = asked.api.ask(method, KEYRING, {"Key": key}, within_s=SOON_S)
+            assert response.status_code == 200, response.text
         for server in (near, far):
             assert [list(pool["Keys"]) for pool in server.api.get(KEYRING).json()] == [[new], [new]]
 

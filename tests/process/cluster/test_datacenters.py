@@ -163,11 +163,11 @@ def test_coordinates_are_those_of_the_datacenter_that_is_asked_for(joined: tuple
 
 def test_no_path_is_consul_s_error(asker: Node) -> None:
     assert asker.curl("/v1/catalog/nodes?dc=dc9") == (500, "No path to datacenter")
-    answer = asker.api.put("/v1/catalog/register", {"Datacenter": "dc9", "Node": "n", "Address": "10.0.0.1"})
-    assert (answer.status_code, answer.text) == (500, "No path to datacenter")
+    response = asker.api.put("/v1/catalog/register", {"Datacenter": "dc9", "Node": "n", "Address": "10.0.0.1"})
+    assert (response.status_code, response.text) == (500, "No path to datacenter")
     for method, path in OPERATORS:
-        answer = asker.api.ask(method, f"/v1/{path}?dc=dc9&id=x", {} if method == "PUT" else None)
-        assert (answer.status_code, answer.text) == (500, "No path to datacenter"), path
+        response = asker.api.ask(method, f"/v1/{path}?dc=dc9&id=x", {} if method == "PUT" else None)
+        assert (response.status_code, response.text) == (500, "No path to datacenter"), path
 
 
 @pytest.mark.parametrize("joined", [AGENTS], indirect=True, scope="module")

@@ -1,4 +1,4 @@
-"""A server that returns with entries that a recovery with ``peers.json`` has lost gives no wrong answer, and names the cure."""
+"""A server that returns with entries that a recovery with ``peers.json`` has lost gives no wrong response, and names the cure."""
 
 import json
 

@@ -88,8 +88,8 @@ def six(tmp_path_factory: pytest.TempPathFactory, collector: Collector) -> Itera
 def send(node: Deployment, method: str, path: str, body: object = None, status: int = 200, **headers: str) -> str:
     """Returns the ID of the request."""
     name = str(uuid.uuid4())
-    answer = node.api.ask(method, path, body, within_s=10.0, headers={"X-Request-Id": name, **headers})
-    assert (answer.status_code, answer.headers["X-Request-Id"]) == (status, name), answer.text
+    response = node.api.ask(method, path, body, within_s=10.0, headers={"X-Request-Id": name, **headers})
+    assert (response.status_code, response.headers["X-Request-Id"]) == (status, name), response.text
     return name
 
 

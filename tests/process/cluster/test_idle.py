@@ -78,8 +78,8 @@ async def test_real_and_simulated_agents_send_the_same_and_then_nothing_unless_t
         return len(found) == processes and all(each.is_idle and each.quiet_reports >= QUIET_REPORTS for each in found)
 
     def ask_and_look() -> bool:
-        answers = by_dns.dns.addresses("web.service.consul"), by_http.api.get("/v1/health/service/web?stale").json(), by_status.leader()
-        assert all(answers)
+        responses = by_dns.dns.addresses("web.service.consul"), by_http.api.get("/v1/health/service/web?stale").json(), by_status.leader()
+        assert all(responses)
         if next(turns) % MONITORED_EVERY == 0:
             for node in (whole, apart):
                 assert node.api.get("/v1/agent/metrics").is_success

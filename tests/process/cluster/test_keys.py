@@ -18,16 +18,16 @@ ELECTION_LIMIT_S = 30.0
 
 def value(node: Node, key: str) -> str:
     """The value, read as fresh as a client gets it without asking for more."""
-    answer = node.api.get(f"/v1/kv/{key}?raw", within_s=ELECTION_LIMIT_S)
-    assert answer.status_code == 200, answer.text
-    return answer.text
+    response = node.api.get(f"/v1/kv/{key}?raw", within_s=ELECTION_LIMIT_S)
+    assert response.status_code == 200, response.text
+    return response.text
 
 
 def put(node: Node, key: str, value: object) -> httpx.Response:
     """The value is JSON."""
-    answer = node.api.put(f"/v1/kv/{key}", value, within_s=ELECTION_LIMIT_S)
-    assert answer.status_code == 200, answer.text
-    return answer
+    response = node.api.put(f"/v1/kv/{key}", value, within_s=ELECTION_LIMIT_S)
+    assert response.status_code == 200, response.text
+    return response
 
 
 def test_what_is_written_at_one_agent_is_read_at_every_other_at_once(fleet: Fleet) -> None:
@@ -51,10 +51,10 @@ def test_a_query_at_every_agent_wakes_for_a_change_at_another(fleet: Fleet) -> N
                 index = index_of(node.api.get(target))
                 waiting.append(pool.submit(httpx.get, f"http://{node.http_address}{target}&index={index}&wait=60s", timeout=90, **PLAIN))
         threading.Timer(0.5, put, (nodes[-1], "watched/a", 1)).start()
-        answers = [each.result() for each in waiting]
-    assert {answer.text for answer in answers[::2]} == {"1"}
-    assert len({answer.text for answer in answers[1::2]}) == 1
-    assert len({index_of(answer) for answer in answers}) == 1
+        responses = [each.result() for each in waiting]
+    assert {response.text for response in responses[::2]} == {"1"}
+    assert len({response.text for response in responses[1::2]}) == 1
+    assert len({index_of(response) for response in responses}) == 1
 
 
 def test_only_one_holds_a_lock(fleet: Fleet) -> None:

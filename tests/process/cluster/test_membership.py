@@ -45,8 +45,8 @@ def client(fleet: Fleet) -> Node:
     client = fleet.nodes["c1"]
     body = {"Name": "web", "Port": 80, "Check": {"CheckID": "web-ttl", "TTL": "10m", "Status": "passing"}}
     for path, sent in (("service/register", body), ("check/pass/web-ttl", None)):
-        answer = client.api.put(f"/v1/agent/{path}", sent)
-        assert answer.status_code == 200, answer.text
+        response = client.api.put(f"/v1/agent/{path}", sent)
+        assert response.status_code == 200, response.text
     for node in fleet.nodes.values():
         eventually(lambda node=node: node.dig("web.service.consul") == [client.address], SOON_S, f"DNS of {node.node}")
     return client
@@ -188,8 +188,8 @@ def test_no_client_sees_a_failed_write_while_the_leading_server_leaves_and_it_re
             while not stop.is_set():
                 name = f"w-{node.node}-{len(done)}"
                 body = {"Node": "written", "Address": "127.0.0.1", "SkipNodeUpdate": True, "Service": {"Service": name}}
-                answer = http.put(f"http://{node.http_address}/v1/catalog/register", json=body)
-                (done if answer.status_code == 200 else failed).append(f"{name} {answer.status_code} {answer.text}")
+                response = http.put(f"http://{node.http_address}/v1/catalog/register", json=body)
+                (done if response.status_code == 200 else failed).append(f"{name} {response.status_code} {response.text}")
                 stop.wait(QUICK_PAUSE_S if len(done) < QUICK_WRITES else WRITER_PAUSE_S)
 
     writers = [threading.Thread(target=write, args=(node,), daemon=True) for node in (client, *fleet.followers())]
@@ -269,11 +269,11 @@ def test_two_writers_at_two_nodes_are_seen_by_every_reader_as_soon_as_they_are_t
         index = 0
         with httpx.Client(**PLAIN, timeout=60.0) as http:
             while not stop.is_set():
-                answer = http.get(f"http://{node.http_address}/v1/catalog/nodes?index={index}&wait=1s")
-                new = int(answer.headers["X-Consul-Index"])
+                response = http.get(f"http://{node.http_address}/v1/catalog/nodes?index={index}&wait=1s")
+                new = int(response.headers["X-Consul-Index"])
                 assert new >= index, "an index went back"
                 index = new
-                watched[node.node] = answer.json()
+                watched[node.node] = response.json()
 
     stop = threading.Event()
     writers = [threading.Thread(target=write, args=(node, label)) for node, label in ((client, "x"), (fleet.followers()[0], "y"))]
@@ -326,8 +326,8 @@ def test_operators_see_and_change_how_the_servers_are_kept_from_any_node(fleet: 
 
 
 def _healthy(node: Node) -> Any:
-    answer = node.api.get("/v1/operator/autopilot/health")
-    return answer.json() if answer.status_code == 200 else None
+    response = node.api.get("/v1/operator/autopilot/health")
+    return response.json() if response.status_code == 200 else None
 
 
 @AS_AGENTS

@@ -13,7 +13,7 @@ from tests.process.harness.fleet import AGENTS, Fleet
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
 BLOCK = 132
-ANSWER_S = 30.0
+RESPONSE_S = 30.0
 
 
 def test_a_session_is_renewed_at_the_new_leader_while_the_old_one_is_paused(tmp_path: Path) -> None:
@@ -23,5 +23,5 @@ def test_a_session_is_renewed_at_the_new_leader_while_the_old_one_is_paused(tmp_
         session = client.api.put("/v1/session/create", {"TTL": "60s"}).json()["ID"]
         leader, others = fleet.leader(), [*fleet.followers(), client]
         leader.hang()
-        answers = pool.map(lambda node: node.api.put(f"/v1/session/renew/{session}", within_s=ANSWER_S), others)
-        assert [answer.text for answer in answers if not answer.is_success] == []
+        responses = pool.map(lambda node: node.api.put(f"/v1/session/renew/{session}", within_s=RESPONSE_S), others)
+        assert [response.text for response in responses if not response.is_success] == []

@@ -111,11 +111,11 @@ def copy_log(server: Node, directory: Path) -> Callable[[str], None]:
     return put_back
 
 
-def next_answer(node: Node, path: str, index: int) -> httpx.Response:
+def next_response(node: Node, path: str, index: int) -> httpx.Response:
     """Blocks until the index is another one. A query may wake once too often when the agent reconnects."""
-    while index_of(answer := node.api.get(f"{path}?index={index}&wait=5m&stale", within_s=SOON_S)) == index:
+    while index_of(response := node.api.get(f"{path}?index={index}&wait=5m&stale", within_s=SOON_S)) == index:
         pass
-    return answer
+    return response
 
 
 def test_a_client_agent_drops_what_the_log_has_lost_and_wakes_its_blocking_queries(tmp_path: Path) -> None:
@@ -126,11 +126,11 @@ def test_a_client_agent_drops_what_the_log_has_lost_and_wakes_its_blocking_queri
         paths = {path: index_of(client.api.get(path)) for path in (WEB, "/v1/kv/filler/19")}
         for path in paths:  # the views are there now, so a query that comes late is of the old log too
             client.api.get(f"{path}?index=1")
-        parked = [pool.submit(next_answer, client, path, index) for path, index in paths.items()]
+        parked = [pool.submit(next_response, client, path, index) for path, index in paths.items()]
         put_back("agent")
         web, key = (each.result() for each in parked)
         assert ([each["Node"] for each in web.json()], key.status_code) == (["kept"], 404)
-        assert all(index_of(answer) < index for answer, index in zip((web, key), paths.values(), strict=True))
+        assert all(index_of(response) < index for response, index in zip((web, key), paths.values(), strict=True))
         scene.go_on(0)
         scene.assert_client_has_the_new_log()
 

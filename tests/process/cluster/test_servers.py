@@ -43,9 +43,9 @@ def joining_node(fleet: Fleet) -> Node:
 
 def voters(node: Node) -> dict[str, bool]:
     """The servers of the Raft configuration, and whether each votes."""
-    answer = node.api.get("/v1/operator/raft/configuration")
-    assert answer.status_code == 200, answer.text
-    return {server["Node"]: server["Voter"] for server in answer.json()["Servers"]}
+    response = node.api.get("/v1/operator/raft/configuration")
+    assert response.status_code == 200, response.text
+    return {server["Node"]: server["Voter"] for server in response.json()["Servers"]}
 
 
 def listed(table: str) -> dict[str, str]:

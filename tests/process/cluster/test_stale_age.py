@@ -31,8 +31,8 @@ def register(node: Node, address: str) -> None:
 
 def primaries(node: Node) -> list[str]:
     """The address according to each kind of bounded read. Empty for a read that fails."""
-    answers = [node.api.get(f"/v1/catalog/service/db{query}", within_s=LIMIT_S) for query in ("?max_stale=3s", "")]
-    found = ["".join(each["Address"] for each in answer.json()) if answer.is_success else "" for answer in answers]
+    responses = [node.api.get(f"/v1/catalog/service/db{query}", within_s=LIMIT_S) for query in ("?max_stale=3s", "")]
+    found = ["".join(each["Address"] for each in response.json()) if response.is_success else "" for response in responses]
     return [*found, "".join(node.dig("db.service.consul"))]
 
 

@@ -38,9 +38,9 @@ def test_the_leader_hands_over_whatever_hangs_and_no_lock_is_lost(tmp_path: Path
         session = other.api.put("/v1/session/create", {"TTL": "3s", "Checks": [], "NodeChecks": []}).json()["ID"]
 
         def renew() -> bool:
-            answer = other.api.put(f"/v1/session/renew/{session}", within_s=LIMIT_S)
-            assert answer.status_code != httpx.codes.NOT_FOUND, "the session has ended"
-            return answer.is_success
+            response = other.api.put(f"/v1/session/renew/{session}", within_s=LIMIT_S)
+            assert response.status_code != httpx.codes.NOT_FOUND, "the session has ended"
+            return response.is_success
 
         def lead() -> bool:
             odd.api.ask("POST", f"/v1/operator/raft/transfer-leader?id={node_id}", within_s=LIMIT_S)

@@ -123,8 +123,10 @@ def test_a_client_names_a_full_etcd_and_one_that_is_down(tmp_path: Path) -> None
             etcd.fill()
             began = time.monotonic()
             fail(client, "web")
-            answer = client.api.put("/v1/kv/refused", 1, within_s=15)
-            assert (answer.status_code, "etcd refuses" in answer.text, "may or may not" in answer.text) == (500, True, False), answer.text
+            response = client.api.put("/v1/kv/refused", 1, within_s=15)
+            assert (response.status_code, "etcd refuses" in response.text, "may or may not" in response.text) == (500, True, False), (
+                response.text
+            )
             eventually(lambda: "etcd" in json.dumps(not_well(client)), NOTICED_S)
             print(f"\nnot well, and names etcd, after {time.monotonic() - began:.1f} s: {not_well(client)}")
             says(client, "sync", "critical", "do not reach the log", "space exceeded", since=began)

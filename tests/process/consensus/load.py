@@ -100,7 +100,7 @@ class Load:
                 try:
                     work(client, rng.choice(self._servers), f"{self._name}{number}-{turn}")
                 except httpx.HTTPError:
-                    self._stop.wait(0.02)  # refused, or no answer: both are to be expected of a server that is killed
+                    self._stop.wait(0.02)  # refused, or no response: both are to be expected of a server that is killed
                 self._stop.wait(self._pause_s)
 
     def _write(self, client: httpx.Client, server: Machine, name: str) -> None:
@@ -115,10 +115,10 @@ class Load:
         what = meta.get("value", node)
         self.record.failed.append(what)
         body = {"Node": node, "Address": "127.0.0.1", "NodeMeta": meta}
-        answer = client.put(f"http://{server.http}/v1/catalog/register", json=body)
-        if answer.status_code != 200:
-            if answer.status_code < 500 or not answer.text.strip():
-                self.record.problems.append(f"{server.name}: {answer.status_code} {answer.text!r} is no clear error")
+        response = client.put(f"http://{server.http}/v1/catalog/register", json=body)
+        if response.status_code != 200:
+            if response.status_code < 500 or not response.text.strip():
+                self.record.problems.append(f"{server.name}: {response.status_code} {response.text!r} is no clear error")
             return False
         self.record.failed.remove(what)
         self.record.acknowledged.append(what)
@@ -134,9 +134,9 @@ class Load:
 
     def _read_counter(self, client: httpx.Client, server: Machine, mode: str) -> None:
         start = time.monotonic()
-        answer = client.get(f"http://{server.http}/v1/catalog/node/{COUNTER}{mode}")
-        if answer.status_code == 200 and answer.json() is not None:
-            value = answer.json()["Node"]["Meta"]["value"]
+        response = client.get(f"http://{server.http}/v1/catalog/node/{COUNTER}{mode}")
+        if response.status_code == 200 and response.json() is not None:
+            value = response.json()["Node"]["Meta"]["value"]
             self.record.reads.append(Seen(start, time.monotonic(), value, f"read by {server.name} {mode or 'default'}"))
 
 

@@ -43,9 +43,9 @@ async def certain_index(server: Server) -> int:
 
 async def test_commands_of_every_server_are_in_one_log_where_they_were_told_to_be(cluster: Cluster) -> None:
     batches = [[f"{server.name}-{number}".encode() for number in range(20)] for server in cluster.servers]
-    answers = await asyncio.gather(*(server.propose(*batch) for server, batch in zip(cluster.servers, batches, strict=True)))
+    responses = await asyncio.gather(*(server.propose(*batch) for server, batch in zip(cluster.servers, batches, strict=True)))
     told = {}
-    for batch, results in zip(batches, answers, strict=True):
+    for batch, results in zip(batches, responses, strict=True):
         assert [result.error for result in results] == [None] * len(batch)
         indexes = [result.index for result in results]
         assert indexes == sorted(indexes), "a batch is committed in order"

@@ -80,10 +80,10 @@ def test_a_full_disk_acknowledges_nothing_and_says_so_until_there_is_room(tmp_pa
             while shutil.disk_usage(seen).free > LEFT_FREE:
                 file.write(bytes(1024 * 1024))
                 file.flush()
-        answers = [api.put("/v1/catalog/register", {"Node": "refused", "Address": "127.0.0.1"}, within_s=30) for _ in range(3)]
-        assert all(answer.status_code >= 429 for answer in answers), [answer.text for answer in answers]
-        assert "the disk is full" in answers[-1].text
-        assert str(tmp_path) not in answers[-1].text
+        responses = [api.put("/v1/catalog/register", {"Node": "refused", "Address": "127.0.0.1"}, within_s=30) for _ in range(3)]
+        assert all(response.status_code >= 429 for response in responses), [response.text for response in responses]
+        assert "the disk is full" in responses[-1].text
+        assert str(tmp_path) not in responses[-1].text
         running.wait_for_line(r"\[ERROR\].*disk full: nothing is acknowledged until there is room")
         assert "before" in nodes(api), "what is there is still read"
 
@@ -96,8 +96,8 @@ def test_a_full_disk_acknowledges_nothing_and_says_so_until_there_is_room(tmp_pa
 def rewrite(client: httpx.Client, times: int) -> None:
     """Writes one key with 200 kB again and again."""
     for number in range(times):
-        answer = client.put("/v1/kv/large", content=b"%8d" % number * 25_000, timeout=30)
-        assert answer.status_code == 200, answer.text
+        response = client.put("/v1/kv/large", content=b"%8d" % number * 25_000, timeout=30)
+        assert response.status_code == 200, response.text
 
 
 @pytest.mark.skipif(not may_mount(), reason="no file system can be mounted here")
@@ -145,12 +145,12 @@ def test_a_failed_sync_ends_the_server_and_is_never_tried_again(tmp_path: Path) 
         try:
             assert tracer.stderr is not None
             eventually(lambda: all("TracerPid:\t0" not in text for text in threads(running.pid)), 20, "strace is at every thread")
-            answer = None
+            response = None
             try:
-                answer = api.put("/v1/catalog/register", {"Node": "lost", "Address": "127.0.0.1"}, within_s=30)
+                response = api.put("/v1/catalog/register", {"Node": "lost", "Address": "127.0.0.1"}, within_s=30)
             except Exception as error:  # the server ends: it need not answer
                 print(error, file=sys.stderr)
-            assert answer is None or answer.status_code >= 500
+            assert response is None or response.status_code >= 500
             assert running.wait(30) != 0
             assert re.search(r"writing the log failed.*(Input/output error|EIO)", running.output)
         finally:

@@ -93,8 +93,8 @@ def test_no_client_of_the_others_sees_a_failed_write_while_the_leader_leaves(ser
         with httpx.Client(**PLAIN, timeout=60.0) as http:
             while not stop.is_set():
                 name = f"{server.name}-{len(done)}"
-                answer = http.put(f"http://{server.http}/v1/catalog/register", json={"Node": name, "Address": "127.0.0.1"})
-                (done if answer.status_code == 200 else failed).append(f"{name}: {answer.status_code} {answer.text}")
+                response = http.put(f"http://{server.http}/v1/catalog/register", json={"Node": name, "Address": "127.0.0.1"})
+                (done if response.status_code == 200 else failed).append(f"{name}: {response.status_code} {response.text}")
                 stop.wait(WRITER_PAUSE_S)
 
     clients = [threading.Thread(target=client, args=(server,), daemon=True) for server in others]

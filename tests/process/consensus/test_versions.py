@@ -99,5 +99,5 @@ def test_a_majority_is_enough_for_the_first_key_after_a_power_cut(servers: Site)
     for server in servers.machines:
         if server is not leader:
             server.start()
-    answer = servers.wait_for_leader().api.put("/v1/kv/a", "first")
-    assert (answer.status_code, answer.json()) == (200, True)
+    response = servers.wait_for_leader().api.put("/v1/kv/a", "first")
+    assert (response.status_code, response.json()) == (200, True)

@@ -11,7 +11,7 @@ from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 print(catalog.__file__)
 with grpc.insecure_channel(sys.argv[1]) as channel:
     stub = CatalogServiceStub(channel)
-    for answer in (
+    for response in (
         stub.ListNodes(catalog.ListNodesRequest(options={"filter": "Node == wide"})),
         stub.ListServices(catalog.ListServicesRequest()),
         stub.ListInventory(catalog.ListInventoryRequest(options={"filter": "Service.Service == wide"})),
@@ -21,6 +21,6 @@ with grpc.insecure_channel(sys.argv[1]) as channel:
         stub.ListChecks(catalog.ListChecksRequest(node="wide")),
         next(stub.WatchServiceInstances(catalog.WatchServiceInstancesRequest(service="wide"))),
     ):
-        answer.ClearField("meta")
-        answer.DiscardUnknownFields()
-        print(re.sub(r"(_index|_ns|_ms): \d+", r"\1", str(answer)))
+        response.ClearField("meta")
+        response.DiscardUnknownFields()
+        print(re.sub(r"(_index|_ns|_ms): \d+", r"\1", str(response)))

@@ -71,8 +71,8 @@ class Server:
 
     def serves(self) -> bool:
         """Whether it answers a linearizable read, with itself among the members of the catalog at its address."""
-        answer = self.api.get(f"/v1/catalog/node/{self.name}").json()
-        return bool(answer) and answer["Node"]["Address"] == self.host
+        response = self.api.get(f"/v1/catalog/node/{self.name}").json()
+        return bool(response) and response["Node"]["Address"] == self.host
 
     def wait_until_serving(self) -> None:
         eventually(self.serves, START_LIMIT_S, f"{self.name} serves at {self.host}")

@@ -1,8 +1,8 @@
 """Three servers replaced one after the other while clients write: no write may fail, none that was acknowledged may be missing.
 
 Manually, ``python -m tests.process.deploy.rolling`` goes from the last version (``previous.py``) to this one, and ``-from PATH`` from any
-that is installed. A client asks any server, and another one when it is refused a connection, as clients of a fleet do; an answer that is no
-success, and a connection that breaks while an answer is due, is a failed write.
+that is installed. A client asks any server, and another one when it is refused a connection, as clients of a fleet do; a response that is
+no success, and a connection that breaks while a response is due, is a failed write.
 """
 
 from __future__ import annotations
@@ -84,7 +84,9 @@ class Writers:
             began, steps = time.monotonic(), {}
             trace = {"trace": lambda step, _, steps=steps: steps.setdefault(step, time.monotonic())}
             try:
-                answer = client.put(f"http://{address}/v1/catalog/register", json={"Node": name, "Address": "127.0.0.9"}, extensions=trace)
+                response = client.put(
+                    f"http://{address}/v1/catalog/register", json={"Node": name, "Address": "127.0.0.9"}, extensions=trace
+                )
             except httpx.ConnectError:
                 continue  # nothing was sent: the next server
             except httpx.HTTPError as error:
@@ -92,13 +94,13 @@ class Writers:
                     continue  # a busy machine held this thread up before it had sent the request, so the connection was idle
                 self.failed.append(f"{name} at {address}: {type(error).__name__}: {error}")
                 return
-            if UNREACHABLE in answer.text and server.program not in (this_rostra(), prepared_rostra()):
+            if UNREACHABLE in response.text and server.program not in (this_rostra(), prepared_rostra()):
                 continue  # version 0.2.0 refuses every token if it has not found a server within a second of its start
-            if answer.status_code == 200:
+            if response.status_code == 200:
                 self.acknowledged.append(name)
                 self.slowest_s = max(self.slowest_s, time.monotonic() - started)
             else:
-                self.failed.append(f"{name} at {address}: {answer.status_code} {answer.text.strip()}")
+                self.failed.append(f"{name} at {address}: {response.status_code} {response.text.strip()}")
             return
         self.failed.append(f"{name}: no server took a connection")
 

@@ -93,9 +93,9 @@ def use(client: Server, name: str, program: dict[str, str], operator: dict[str, 
     def ask(method: str, path: str, token: dict[str, str], body: object = None) -> object:
         refused = client.api.ask(method, path, body, headers=NOBODY)
         assert (refused.status_code, "denied" in refused.text) == (500 if "keyring" in path else REFUSED, True), f"{name}: {path}"
-        answer = client.api.ask(method, path, body, headers=token)
-        assert answer.status_code == 200, f"{name}: {method} {path}: {answer.text}"
-        return answer.json() if answer.content else None
+        response = client.api.ask(method, path, body, headers=token)
+        assert response.status_code == 200, f"{name}: {method} {path}: {response.text}"
+        return response.json() if response.content else None
 
     assert ask("PUT", f"/v1/kv/{name}", program, name) is True
     assert ask("GET", f"/v1/kv/{name}?raw", program) == name

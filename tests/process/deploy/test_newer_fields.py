@@ -28,7 +28,7 @@ def register(server: Machine, name: str, fields: dict[str, Any]) -> int:
 
 
 def destination(server: Machine, name: str) -> str:
-    (found,) = eventually(lambda: (answer := server.api.get(f"/v1/catalog/service/{name}")).is_success and answer.json(), 20, name)
+    (found,) = eventually(lambda: (response := server.api.get(f"/v1/catalog/service/{name}")).is_success and response.json(), 20, name)
     return str(found["ServiceProxy"].get("DestinationServiceName", ""))
 
 

@@ -21,7 +21,7 @@ def store(server: Machine, key: str, value: bytes = b"") -> None:
     """Bears the time in which a loaded machine keeps etcd from answering."""
 
     def attempt() -> bool:
-        assert (answer := put(server, key, value)) == "true", answer
+        assert (response := put(server, key, value)) == "true", response
         return True
 
     eventually(attempt, 20, f"{key} is written")

@@ -23,8 +23,8 @@ STOPS = "etcd no longer has entry"
 
 
 def nodes(server: Machine) -> set[str]:
-    answer = server.api.get("/v1/catalog/nodes?stale")
-    return {node["Node"] for node in answer.json()}
+    response = server.api.get("/v1/catalog/nodes?stale")
+    return {node["Node"] for node in response.json()}
 
 
 def register(server: Machine, name: str) -> int:
@@ -53,8 +53,8 @@ def test_servers_wait_for_a_decision_and_then_begin_anew_from_the_backup(tmp_pat
 
 def keys(server: Machine, prefix: str) -> set[str] | None:
     """None if the server does not serve."""
-    answer = server.api.get(f"/v1/kv/{prefix}?keys&consistent", within_s=10)
-    return None if answer.status_code == 500 else set(answer.json() if answer.status_code == 200 else ())
+    response = server.api.get(f"/v1/kv/{prefix}?keys&consistent", within_s=10)
+    return None if response.status_code == 500 else set(response.json() if response.status_code == 200 else ())
 
 
 @pytest.mark.timeout(1800)

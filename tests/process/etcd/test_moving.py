@@ -48,11 +48,11 @@ class Watcher:
         with httpx.Client(headers={"X-Consul-Token": ROOT}, timeout=10, **PLAIN) as client:
             while not self._stop.is_set():
                 try:
-                    answer = client.get(self.url, params={"index": self.indexes[-1] if self.indexes else 0, "wait": "1s"})
+                    response = client.get(self.url, params={"index": self.indexes[-1] if self.indexes else 0, "wait": "1s"})
                 except httpx.HTTPError:
-                    answer = None
-                if answer is not None and "X-Consul-Index" in answer.headers:
-                    self.indexes.append(index_of(answer))
+                    response = None
+                if response is not None and "X-Consul-Index" in response.headers:
+                    self.indexes.append(index_of(response))
                 self._stop.wait(0.05)
 
 

@@ -122,18 +122,18 @@ def cut_off_the_leader(site: Site) -> None:
     (leader,) = (name for name in SERVERS if site[name].host == address)
     others = [name for name in site.lan.hosts if name != leader]
     unrenewed = witness.api.put("/v1/session/create", {"TTL": LOCK_TTL}).json()["ID"]
-    wrong_answers = []
+    wrong_responses = []
 
     def has_lasted() -> bool:
-        answers = {name: site[name].dns.addresses(SERVICE) for name in others}
-        wrong_answers.extend((name, found) for name, found in answers.items() if found != instances_at(site, CLIENTS))
+        responses = {name: site[name].dns.addresses(SERVICE) for name in others}
+        wrong_responses.extend((name, found) for name, found in responses.items() if found != instances_at(site, CLIENTS))
         critical = {check["Node"] for check in witness.api.get("/v1/health/state/critical").json()}
-        wrong_answers.extend((name, "critical") for name in critical - {leader})
-        return bool(wrong_answers) or (critical == {leader} and not witness.api.get(f"/v1/session/info/{unrenewed}").json())
+        wrong_responses.extend((name, "critical") for name in critical - {leader})
+        return bool(wrong_responses) or (critical == {leader} and not witness.api.get(f"/v1/session/info/{unrenewed}").json())
 
     site.lan.partition([leader], others)
     eventually(has_lasted, SOON_S, "the others have failed the old leader")
-    assert wrong_answers == []
+    assert wrong_responses == []
     assert not is_well(site[leader])
     site.lan.repair_all()
 

@@ -1,4 +1,4 @@
-"""Commands and snapshots of the largest sizes, which must fit into etcd's requests and gRPC's answers."""
+"""Commands and snapshots of the largest sizes, which must fit into etcd's requests and gRPC's responses."""
 
 from __future__ import annotations
 

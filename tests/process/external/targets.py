@@ -23,11 +23,11 @@ def isolated(test: Callable[..., None]) -> Callable[..., None]:
 
 @dataclass
 class Target:
-    """``answer`` is None while requests hang. ``calls`` counts the connections, and ``ended`` those that are over."""
+    """``response`` is None while requests hang. ``calls`` counts the connections, and ``ended`` those that are over."""
 
     host: str
     port: int = 0
-    answer: bytes | None = OK
+    response: bytes | None = OK
     calls: int = 0
     ended: int = 0
     server: asyncio.Server = field(init=False)
@@ -40,8 +40,8 @@ class Target:
         self.calls += 1
         with contextlib.suppress(OSError, asyncio.CancelledError), contextlib.closing(writer):
             while await reader.read(4096):
-                if self.answer is not None:
-                    writer.write(self.answer)
+                if self.response is not None:
+                    writer.write(self.response)
                     break
         self.ended += 1
 
@@ -51,8 +51,8 @@ class Targets:
         self._loop = loop
         self.all: list[Target] = []
 
-    def open(self, host: str = INSIDE, port: int = 0, answer: bytes | None = OK) -> Target:
-        target = Target(host, port, answer)
+    def open(self, host: str = INSIDE, port: int = 0, response: bytes | None = OK) -> Target:
+        target = Target(host, port, response)
         target.server = asyncio.run_coroutine_threadsafe(asyncio.start_server(target.serve, host, port), self._loop).result()
         target.port = target.server.sockets[0].getsockname()[1]
         self.all.append(target)

@@ -71,7 +71,7 @@ def every_kind_runs(api: Api, targets: Targets) -> None:
     health_pb2_grpc.add_HealthServicer_to_server(health.HealthServicer(), server)
     address = f"{INSIDE}:{server.add_insecure_port(f'{INSIDE}:0')}"
     server.start()
-    page, banner = targets.open(answer=b"HTTP/1.1 200 OK\r\n\r\nsecret"), targets.open(answer=b"secret\r\n")
+    page, banner = targets.open(response=b"HTTP/1.1 200 OK\r\n\r\nsecret"), targets.open(response=b"secret\r\n")
     register(api, "http", "critical", HTTP=f"http://{page.address}/", SuccessBeforePassing=3)
     register(api, "banner", HTTP=f"http://{banner.address}/")
     register(api, "tcp", "critical", TCP=address, Interval="1h")
@@ -89,7 +89,7 @@ def every_kind_runs(api: Api, targets: Targets) -> None:
 def nothing_outside_allow_is_called(api: Api, targets: Targets, directory: Path) -> None:
     outside = targets.open("127.0.0.1")
     name = f"localhost:{outside.port}"
-    redirect = targets.open(answer=f"HTTP/1.1 302 Found\r\nLocation: http://{outside.address}/\r\n\r\n".encode())
+    redirect = targets.open(response=f"HTTP/1.1 302 Found\r\nLocation: http://{outside.address}/\r\n\r\n".encode())
     definitions = [{kind: name} for kind in ("TCP", "UDP", "GRPC", "H2PING")]
     definitions += [{"HTTP": f"http://{each}/"} for each in (name, outside.address, redirect.address)]
     for number, definition in enumerate(definitions):
@@ -106,7 +106,7 @@ def nothing_outside_allow_is_called(api: Api, targets: Targets, directory: Path)
 
 
 def a_deleted_check_stays_deleted(api: Api, targets: Targets) -> None:
-    hanging = targets.open(answer=None)
+    hanging = targets.open(response=None)
     register(api, "hanging", HTTP=f"http://{hanging.address}/", Timeout="3s")
     eventually(lambda: hanging.calls, SOON_S)
     assert api.put("/v1/catalog/deregister", {"Node": "hanging", "CheckID": "port"}).is_success
@@ -117,7 +117,7 @@ def a_deleted_check_stays_deleted(api: Api, targets: Targets) -> None:
 
 
 def a_critical_service_is_removed(api: Api, targets: Targets) -> None:
-    sick = targets.open(answer=b"HTTP/1.1 503 Down\r\n\r\n")
+    sick = targets.open(response=b"HTTP/1.1 503 Down\r\n\r\n")
     for node, after in (("patient", "1h"), ("hasty", "2s")):
         register(api, node, HTTP=f"http://{sick.address}/", DeregisterCriticalServiceAfter=after)
     eventually(lambda: api.get("/v1/catalog/node/hasty").json()["Services"] == {}, SOON_S, "the node stays without its service")
@@ -131,7 +131,7 @@ def a_new_registration_keeps_the_result(api: Api, targets: Targets) -> None:
     before = api.get("/v1/health/node/cron").json()
     register(api, "cron", "", TCP=address, Interval="80000h")
     assert api.get("/v1/health/node/cron").json() == before
-    register(api, "cron", "", HTTP=f"http://{targets.open(answer=None).address}/")
+    register(api, "cron", "", HTTP=f"http://{targets.open(response=None).address}/")
     assert shown(api, "cron")["state"] == "critical", "a new definition has no result"
 
 

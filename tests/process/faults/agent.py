@@ -142,9 +142,9 @@ class Agent(Machine):
 
     def operate(self, method: str, path: str, body: Json = None, secret: str = access.secret_of("operator")) -> httpx.Response:
         """A request of the operator, which must succeed."""
-        answer = httpx.request(method, f"{self.http}{path}", json=body, headers={"X-Consul-Token": secret}, timeout=30.0, **PLAIN)
-        assert answer.status_code == 200, f"{path} at {self.name}: {answer.status_code} {answer.text}"
-        return answer
+        response = httpx.request(method, f"{self.http}{path}", json=body, headers={"X-Consul-Token": secret}, timeout=30.0, **PLAIN)
+        assert response.status_code == 200, f"{path} at {self.name}: {response.status_code} {response.text}"
+        return response
 
     def _resize(self, directory: Path, size_bytes: int, *, check: bool = True) -> None:
         if not self.volumes:

@@ -30,7 +30,7 @@ from .truth import instance_at, verdicts_in
 from .values import label_of
 
 LIMIT_S: Final = 12.0
-ANSWER_BYTES_MAX: Final = 1 << 30
+RESPONSE_BYTES_MAX: Final = 1 << 30
 DNS_LIMIT_S: Final = 3.0
 AFTER_FAILURE_S: Final = 0.3
 KEYS: Final = "large/"
@@ -38,8 +38,8 @@ KEYS: Final = "large/"
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """``problem`` is empty for status 200. ``status`` is 0 if there was no answer."""
+class Response:
+    """``problem`` is empty for status 200. ``status`` is 0 if there was no response."""
 
     status: int
     problem: str
@@ -68,7 +68,7 @@ class Calls:
         within_s: float = LIMIT_S,
         *,
         is_local: bool = False,
-    ) -> Answer:
+    ) -> Response:
         """``token`` is the name of one. A ``body`` that is not bytes is sent as JSON. An agent of the second datacenter is asked about the
         primary one, unless ``is_local``."""
         if agent.is_far and not is_local:
@@ -76,12 +76,12 @@ class Calls:
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
         try:
             async with asyncio.timeout(within_s), self._connection(agent) as connection:
-                answer = await connection.exchange(method, path, {"Host": agent.name, **acting_as(token)}, content, ANSWER_BYTES_MAX)
+                response = await connection.exchange(method, path, {"Host": agent.name, **acting_as(token)}, content, RESPONSE_BYTES_MAX)
         except (OSError, EOFError) as error:
-            return Answer(0, type(error).__name__)
-        if answer.status != 200:
-            return Answer(answer.status, f"{answer.status} {answer.body.decode().strip()}")
-        return Answer(200, "", answer.json() if answer.body else None, answer.index)
+            return Response(0, type(error).__name__)
+        if response.status != 200:
+            return Response(response.status, f"{response.status} {response.body.decode().strip()}")
+        return Response(200, "", response.json() if response.body else None, response.index)
 
     @asynccontextmanager
     async def _connection(self, agent: Agent) -> AsyncIterator[Connection]:
@@ -102,8 +102,8 @@ class Calls:
         self._history.under_way.append(call)
         problem = "given up"
         try:
-            answer = await self.ask(agent, method, path, **more)
-            problem = "" if method == "DELETE" and answer.status == 404 else answer.problem
+            response = await self.ask(agent, method, path, **more)
+            problem = "" if method == "DELETE" and response.status == 404 else response.problem
         finally:
             self._history.under_way.remove(call)
             self._history.calls.append(replace(call, ended_s=self._history.now_s(), is_certain=not problem, problem=problem))
@@ -114,28 +114,30 @@ class Calls:
     async def read(self, kind: Kind, agent: Agent, register: str, query: str = "", **more: Any) -> tuple[Call, int]:
         """Returns the call as it is recorded, and the index for a watch."""
         began, is_key = self._history.now_s(), register.startswith(KEYS)
-        answer = await self.ask(agent, "GET", f"/v1/{'kv' if is_key else 'catalog/node'}/{register}{query}", **more)
+        response = await self.ask(agent, "GET", f"/v1/{'kv' if is_key else 'catalog/node'}/{register}{query}", **more)
         value, position = "", 0
-        if answer.body and is_key:
-            value, position = label_of(base64.b64decode(answer.body[0]["Value"] or "")), answer.body[0]["ModifyIndex"]
-        elif answer.body:
-            value, position = answer.body["Node"]["Meta"]["value"], answer.body["Node"]["ModifyIndex"]
-        problem = "" if is_key and answer.status == 404 else answer.problem
-        return self.note(kind, agent, register, began, value, position, problem), answer.index
+        if response.body and is_key:
+            value, position = label_of(base64.b64decode(response.body[0]["Value"] or "")), response.body[0]["ModifyIndex"]
+        elif response.body:
+            value, position = response.body["Node"]["Meta"]["value"], response.body["Node"]["ModifyIndex"]
+        problem = "" if is_key and response.status == 404 else response.problem
+        return self.note(kind, agent, register, began, value, position, problem), response.index
 
     async def use(self, agent: Agent, token: str, path: str, **more: Any) -> None:
         """Records whether the token is accepted."""
         began = self._history.now_s()
-        answer = await self.ask(agent, "GET", path, token, **more)
-        self.note(Kind.USE, agent, token, began, "" if answer.problem else VALID, problem="" if answer.status == 403 else answer.problem)
+        response = await self.ask(agent, "GET", path, token, **more)
+        self.note(
+            Kind.USE, agent, token, began, "" if response.problem else VALID, problem="" if response.status == 403 else response.problem
+        )
 
     async def status(self, agent: Agent) -> str:
-        """What ``rostra status`` says: ``WELL``, or what is not well, or why there is no answer."""
+        """What ``rostra status`` says: ``WELL``, or what is not well, or why there is no response."""
         began = self._history.now_s()
-        answer = await self.ask(agent, "GET", "/v1/console/status", "operator", is_local=True)
-        said = "" if answer.problem else verdicts_in(answer.body)
-        self.note(Kind.STATUS, agent, agent.node, began, said, problem=answer.problem)
-        return said or answer.problem
+        response = await self.ask(agent, "GET", "/v1/console/status", "operator", is_local=True)
+        said = "" if response.problem else verdicts_in(response.body)
+        self.note(Kind.STATUS, agent, agent.node, began, said, problem=response.problem)
+        return said or response.problem
 
     async def leader_at(self, agent: Agent, servers: Sequence[Agent]) -> Agent | None:
         """The server that the agent takes for the leader."""
@@ -149,16 +151,16 @@ class Calls:
         """The service in DNS, sorted: addresses for A, ``NODE:PORT@ADDRESS`` for SRV. Returns them and the problem."""
         question = dns.message.make_query(f"{SERVICE}.service.{PRIMARY + '.' if agent.is_far else ''}consul.", qtype, flags=0, use_edns=0)
         try:
-            answer = await dns.asyncquery.udp(question, agent.place_of("dns").host.client_address, port=8600, timeout=DNS_LIMIT_S)
+            response = await dns.asyncquery.udp(question, agent.place_of("dns").host.client_address, port=8600, timeout=DNS_LIMIT_S)
         except (dns.exception.DNSException, OSError) as error:
             return "", type(error).__name__
-        records = [record for rrset in answer.answer for record in rrset]
-        hosts = {rrset.name: rrset[0].to_text() for rrset in answer.additional if rrset.rdtype == dns.rdatatype.A}
+        records = [record for rrset in response.answer for record in rrset]
+        hosts = {rrset.name: rrset[0].to_text() for rrset in response.additional if rrset.rdtype == dns.rdatatype.A}
         found = [
             instance_at(record.target[0].decode(), record.port, hosts.get(record.target, "")) if qtype == "SRV" else record.to_text()
             for record in records
         ]
-        return " ".join(sorted(found)), "" if answer.rcode() == dns.rcode.NOERROR else answer.rcode().name
+        return " ".join(sorted(found)), "" if response.rcode() == dns.rcode.NOERROR else response.rcode().name
 
     def note(self, kind: Kind, agent: Agent, subject: str, began_s: float, value: str, position: int = 0, problem: str = "") -> Call:
         """Records a call that ends now."""

@@ -148,7 +148,7 @@ def watches_wake_in_time(history: History) -> list[str]:
 
 
 def dns_forgets_the_dead(history: History) -> list[str]:
-    """A node that every agent has shown as dead is in no answer until it starts again. An intruder is in none at all."""
+    """A node that every agent has shown as dead is in no response until it starts again. An intruder is in none at all."""
     return [
         f"{call} names {absence.agent}, which must be absent since {absence.known_s:.2f}"
         for absence in history.absences
@@ -160,10 +160,10 @@ def dns_forgets_the_dead(history: History) -> list[str]:
 def dns_keeps_the_living(history: History) -> list[str]:
     """While one server is cut off, and while it returns, every other agent gives the addresses that DNS gave before."""
     problems = []
-    answers = [call for call in history.of(Kind.DNS) if call.is_certain]
+    responses = [call for call in history.of(Kind.DNS) if call.is_certain]
     for fault in (fault for fault in history.faults if fault.name in CUT_OFF):
-        before = [call.value for call in answers if call.ended_s < fault.began_s][-1:]
-        during = [call for call in answers if _is_troubled([fault], call.began_s, call.ended_s) and call.agent not in fault.agents]
+        before = [call.value for call in responses if call.ended_s < fault.began_s][-1:]
+        during = [call for call in responses if _is_troubled([fault], call.began_s, call.ended_s) and call.agent not in fault.agents]
         problems += [f"{call}, not {right!r} ({fault.name})" for right in before for call in during if call.value != right]
     return problems
 
@@ -202,7 +202,7 @@ def possible_values(history: History, asked_s: float) -> dict[str, set[str]]:
 
 
 def differences(agent: str, expected: Mapping[str, Collection[str]], seen: Mapping[str, str]) -> list[str]:
-    """``expected``: the right answers to each question. A question without an answer is answered wrongly."""
+    """``expected``: the right answers to each question. A question without a response is answered wrongly."""
     return [
         f"at {agent}, {question}: expected {' or '.join(map(repr, sorted(right)))}, seen {seen.get(question)!r}"
         for question, right in expected.items()
@@ -314,7 +314,7 @@ def stuck_leaders_are_replaced(history: History) -> list[str]:
 
 
 def status_admits_wrong_answers(history: History) -> list[str]:
-    """An agent whose answers have differed from the truth in every comparison for over a minute does not say that all is well."""
+    """An agent whose responses have differed from the truth in every comparison for over a minute does not say that all is well."""
     problems = []
     for agent, calls in _by_subject(history.of(Kind.COMPARISON)).items():
         claims = [call for call in history.of(Kind.STATUS) if call.agent == agent and call.value == WELL]

@@ -13,7 +13,7 @@ from ..harness.http import Json
 from . import checks, truth
 from .access import SERVICE
 from .agent import Agent
-from .calls import Answer, Calls
+from .calls import Calls, Response
 from .checks import VALID, WRONG_S
 from .fleet import SPARE, Fleet
 from .history import History, Kind
@@ -101,11 +101,11 @@ class Comparison:
         )
         until_s = history.now_s() + seconds + extra_s(WORK_S) + WORK_S
         while (began := history.now_s()) < until_s:
-            answer = await self._calls.ask(fleet.intruder, "GET", "/v1/agent/members", within_s=PAUSE_S)
-            if answer.status or "a living node has the name" in fleet.intruder.output:  # a secure cluster lets it wait with closed ports
+            response = await self._calls.ask(fleet.intruder, "GET", "/v1/agent/members", within_s=PAUSE_S)
+            if response.status or "a living node has the name" in fleet.intruder.output:  # a secure cluster lets it wait with closed ports
                 until_s = min(until_s, began + seconds)
-            if not (answer := await self._get(original, f"/v1/health/service/{SERVICE}")).problem:
-                seen = truth.instances_in(entry for entry in answer.body if entry["Node"]["Node"].lower() not in others)
+            if not (response := await self._get(original, f"/v1/health/service/{SERVICE}")).problem:
+                seen = truth.instances_in(entry for entry in response.body if entry["Node"]["Node"].lower() not in others)
                 found = checks.differences(original.name, {"its instances": {" ".join(right)}}, {"its instances": seen})
                 self._calls.note(Kind.INTRUSION, original, SERVICE, began, "".join(found))
             await asyncio.sleep(PAUSE_S / 2)
@@ -118,9 +118,11 @@ class Comparison:
 
     async def catalogs(self) -> dict[str, set[str]]:
         """The names of all nodes, as each living agent has them."""
-        answers = {agent.name: await self._get(agent, "/v1/catalog/nodes") for agent in self._asked}
-        assert not any(answer.problem for answer in answers.values()), {name: answer.problem for name, answer in answers.items()}
-        return {name: {node["Node"] for node in answer.body} for name, answer in answers.items()}
+        responses = {agent.name: await self._get(agent, "/v1/catalog/nodes") for agent in self._asked}
+        assert not any(response.problem for response in responses.values()), {
+            name: response.problem for name, response in responses.items()
+        }
+        return {name: {node["Node"] for node in response.body} for name, response in responses.items()}
 
     async def unequal_histories(self) -> list[str]:
         """Compares each server's own history of keys with the leader's. Nobody may write these keys any more."""
@@ -193,8 +195,8 @@ class Comparison:
         changed = {call.subject for call in self._history.of(Kind.TOKEN) if call.ended_s > self._tokens_since_s}
         for token in sorted(changed | set(self._load.tokens)):
             for path in TOKEN_USES:
-                answer = await self._get(agent, path, token, is_local=True)
-                subjects[f"{token} for {path}"], seen[f"{token} for {path}"] = token, _validity(answer)
+                response = await self._get(agent, path, token, is_local=True)
+                subjects[f"{token} for {path}"], seen[f"{token} for {path}"] = token, _validity(response)
         seen["a key without a token"] = _validity(await self._get(agent, TOKEN_USES[-1], ""))
         seen["a write"] = (await self._calls.ask(agent, "PUT", f"/v1/kv/written-at/{agent.name}")).problem or "done"
         seen["the lock delay"] = "goes on" if self._load.timers.delayed_since_s < self._began_s else "has ended"
@@ -204,14 +206,14 @@ class Comparison:
         lost = checks.nothing_acknowledged_is_lost(self._history, {agent.name: {node["Node"] for node in nodes.body}}, asked_s)
         return checks.differences(agent.name, expected, seen) + lost
 
-    async def _get(self, agent: Agent, path: str, token: str = "load", *, is_local: bool = False) -> Answer:
+    async def _get(self, agent: Agent, path: str, token: str = "load", *, is_local: bool = False) -> Response:
         return await self._calls.ask(agent, "GET", path, token, is_local=is_local)
 
 
-def _shown(answer: Answer, show: Callable[[Json], str]) -> str:
-    return answer.problem or show(answer.body)
+def _shown(response: Response, show: Callable[[Json], str]) -> str:
+    return response.problem or show(response.body)
 
 
-def _validity(answer: Answer) -> str:
+def _validity(response: Response) -> str:
     """The empty text for a token that is refused."""
-    return {200: VALID, 404: VALID, 403: ""}.get(answer.status, answer.problem)
+    return {200: VALID, 404: VALID, 403: ""}.get(response.status, response.problem)

@@ -33,7 +33,7 @@ def change(services: Services) -> None:
 
 
 def wrong_in(entries: Json, services: Services) -> str:
-    """Compares the answer of ``HEALTH`` with what really runs."""
+    """Compares the response of ``HEALTH`` with what really runs."""
     seen = {entry["Node"]["Node"]: entry["Checks"][0]["Status"] for entry in entries}
     right = {node: "critical" if f"{node}:0" in services.failing_external else "passing" for node in NODES}
     return "" if seen == right else f"the external nodes are {seen}, not {right}"

@@ -209,7 +209,7 @@ class Load:
             await self._pause(1)
 
     async def _watch(self, register: str) -> None:
-        """Moves to another agent after every answer, and takes its index along."""
+        """Moves to another agent after every response, and takes its index along."""
         index, limit_s = 0, WATCH_S * 1.2
         while True:
             agent = self._choose_anywhere()

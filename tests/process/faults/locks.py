@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from .agent import Agent
-from .calls import Answer, Calls
+from .calls import Calls, Response
 from .checks import SESSION_LIVES
 from .history import History, Kind
 
@@ -19,15 +19,15 @@ HOLDS_S: Final[Mapping[str, float]] = {KEPT: math.inf, "locks/passed": 1.5}
 PAUSE_S: Final = 0.7
 
 
-def holder_in(answer: Answer) -> tuple[str, str]:
+def holder_in(response: Response) -> tuple[str, str]:
     """The node and the session that hold a lock, from a read of its key; empty texts if it is free."""
-    if not answer.body or not answer.body[0].get("Session"):
+    if not response.body or not response.body[0].get("Session"):
         return "", ""
-    return base64.b64decode(answer.body[0]["Value"]).decode(), answer.body[0]["Session"]
+    return base64.b64decode(response.body[0]["Value"]).decode(), response.body[0]["Session"]
 
 
 class Contender:
-    """Uses a new session for each turn, and records each answer that shows it as the holder."""
+    """Uses a new session for each turn, and records each response that shows it as the holder."""
 
     def __init__(self, calls: Calls, history: History, agent: Agent, lock: str) -> None:
         self._calls = calls
@@ -47,11 +47,11 @@ class Contender:
         """Returns False if the session has ended first."""
         while True:
             began = self._history.now_s()
-            answer = await self._ask("PUT", f"/v1/kv/{self._lock}?acquire={session}", body=self._agent.name.encode())
-            if answer.body:
+            response = await self._ask("PUT", f"/v1/kv/{self._lock}?acquire={session}", body=self._agent.name.encode())
+            if response.body:
                 self._calls.note(Kind.HOLD, self._agent, self._lock, began, session)
                 return True
-            if "invalid session" in answer.problem.lower():
+            if "invalid session" in response.problem.lower():
                 return False
             node, holder = holder_in(await self._ask("GET", f"/v1/kv/{self._lock}"))
             if node == self._agent.name and holder != session:  # the end of an earlier session failed, or was rolled back
@@ -63,13 +63,13 @@ class Contender:
         while self._history.now_s() < until:
             await asyncio.sleep(PAUSE_S)
             began = self._history.now_s()
-            answer = await self._ask("GET", f"/v1/kv/{self._lock}")
-            if holder_in(answer)[1] == session:
+            response = await self._ask("GET", f"/v1/kv/{self._lock}")
+            if holder_in(response)[1] == session:
                 self._calls.note(Kind.HOLD, self._agent, self._lock, began, session)
-            elif answer.status in (200, 404):
+            elif response.status in (200, 404):
                 lives = (await self._ask("GET", f"/v1/session/info/{session}")).body
                 self._calls.note(Kind.LOSS, self._agent, self._lock, began, session, problem=SESSION_LIVES if lives else "")
                 return
 
-    async def _ask(self, method: str, path: str, body: object = b"") -> Answer:
+    async def _ask(self, method: str, path: str, body: object = b"") -> Response:
         return await self._calls.ask(self._agent, method, path, body=body)

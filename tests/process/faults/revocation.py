@@ -60,17 +60,17 @@ class Revocations:
                 *(self._calls.ask(agent, "PUT", f"/v1/kv/revoked/{token}/{agent.name}", token) for agent, token in senders)
             )
             await asyncio.wait([writes], timeout=IN_FLIGHT_S)
-        answers = await writes
+        responses = await writes
         stored = await operate("GET", "/v1/kv/revoked/?keys&consistent")
-        for (agent, token), answer in zip(senders, answers, strict=True):
-            is_applied = not answer.problem or f"revoked/{token}/{agent.name}" in stored
+        for (agent, token), response in zip(senders, responses, strict=True):
+            is_applied = not response.problem or f"revoked/{token}/{agent.name}" in stored
             self._calls.note(Kind.ATTEMPT, agent, token, sent_s, "applied" if is_applied else "")
 
     async def _insist(self, agent, method, path, token="operator", body=b""):
         deadline_s = self._history.now_s() + stretched(LIMIT_S)
-        while (answer := await self._calls.ask(agent, method, path, token, body)).problem:
-            if (method, answer.status) == ("DELETE", 404) or "already in use" in answer.problem:  # an earlier attempt was applied
+        while (response := await self._calls.ask(agent, method, path, token, body)).problem:
+            if (method, response.status) == ("DELETE", 404) or "already in use" in response.problem:  # an earlier attempt was applied
                 break
-            assert self._history.now_s() < deadline_s, f"{method} {path} at {agent.name}: {answer.problem}"
+            assert self._history.now_s() < deadline_s, f"{method} {path} at {agent.name}: {response.problem}"
             await asyncio.sleep(AFTER_FAILURE_S)
-        return answer.body
+        return response.body

@@ -34,7 +34,7 @@ ADMITS: Final = "the status is not well while a fault makes answers wrong"
 ALIKE: Final = "no two serving servers differ"
 TAGS_STAY: Final = "accepted tags are not lost"
 EXTERNAL: Final = "external nodes have their true status"
-STALE_ANSWERS: Final = "replicas without servers give their last answers, and no fresh ones"
+STALE_RESPONSES: Final = "replicas without servers give their last answers, and no fresh ones"
 JUMP_STAYS: Final = "the jump of a restore survives its leader"
 FULL_LIMIT_S: Final = 30.0
 """From the failure of a service until its agent says that etcd does not take the change."""
@@ -92,9 +92,9 @@ class Scenes:
         steady: dict[str, int] = {}
 
         async def is_wrong() -> str:
-            answer = await self._calls.ask(self._fleet.living[0], "GET", external.HEALTH)
-            steady.update(external.steady_in(answer.body or ()))
-            return answer.problem or external.wrong_in(answer.body, self._fleet.services)
+            response = await self._calls.ask(self._fleet.living[0], "GET", external.HEALTH)
+            steady.update(external.steady_in(response.body or ()))
+            return response.problem or external.wrong_in(response.body, self._fleet.services)
 
         if self._fleet.has_runners:
             await self._judge(EXTERNAL, is_wrong, LIMIT_S)
@@ -107,9 +107,9 @@ class Scenes:
         before = await self.compare_external()
 
         async def is_alive() -> str:
-            answer = await self._calls.ask(dead, "GET", "/v1/health/state/any")
-            return answer.problem or (
-                f"{cut_off.node} has not failed" if cut_off.node.lower() in truth.passing_in(answer.body).split() else ""
+            response = await self._calls.ask(dead, "GET", "/v1/health/state/any")
+            return response.problem or (
+                f"{cut_off.node} has not failed" if cut_off.node.lower() in truth.passing_in(response.body).split() else ""
             )
 
         with dead.off():
@@ -165,8 +165,8 @@ class Scenes:
         await self._create("policy", {"Name": name, "Rules": f"# {text}\n"})
 
         async def is_missing() -> str:
-            answer = await self._calls.ask(self._fleet.far[0], "GET", "/v1/acl/policies", "operator", is_local=True)
-            return answer.problem or ("" if any(policy["Name"] == name for policy in answer.body) else "a new policy is not copied")
+            response = await self._calls.ask(self._fleet.far[0], "GET", "/v1/acl/policies", "operator", is_local=True)
+            return response.problem or ("" if any(policy["Name"] == name for policy in response.body) else "a new policy is not copied")
 
         await self._demand(is_missing)
 
@@ -208,7 +208,7 @@ class Scenes:
 
         with self._cut_off(strike, pair, self._fleet.machines):
             await self.deploy(strike.cast.spared)
-            await asyncio.gather(self._delete_a_token(), self._expect_trouble([pair]), self._judge(STALE_ANSWERS, is_wrong, WORK_S))
+            await asyncio.gather(self._delete_a_token(), self._expect_trouble([pair]), self._judge(STALE_RESPONSES, is_wrong, WORK_S))
 
     # Tokens
 
@@ -255,9 +255,11 @@ class Scenes:
             await self._insist(client, "PUT", "/v1/agent/service/register", {"Name": "db", "Tags": [role], "EnableTagOverride": True})
 
         async def lacks(role: str) -> str:
-            answer = await self._calls.ask(client, "GET", "/v1/catalog/service/db")
-            tags = [entry["ServiceTags"] for entry in answer.body or ()]
-            return answer.problem or ("" if tags == [[role]] else f"{client.name} has accepted the tag {role}, but the catalog has {tags}")
+            response = await self._calls.ask(client, "GET", "/v1/catalog/service/db")
+            tags = [entry["ServiceTags"] for entry in response.body or ()]
+            return response.problem or (
+                "" if tags == [[role]] else f"{client.name} has accepted the tag {role}, but the catalog has {tags}"
+            )
 
         async def is_silent() -> str:
             call, _ = await self._calls.read(Kind.READ, client, REGISTERS[0])
@@ -353,9 +355,9 @@ class Scenes:
 
         async def read(server: Agent) -> None:
             while (asked_s := history.now_s()) < until_s:
-                answer = await self._calls.ask(server, "GET", "/v1/catalog/nodes?consistent", within_s=3.0)
-                if not answer.problem:
-                    nodes = {server.name: {node["Node"] for node in answer.body}}
+                response = await self._calls.ask(server, "GET", "/v1/catalog/nodes?consistent", within_s=3.0)
+                if not response.problem:
+                    nodes = {server.name: {node["Node"] for node in response.body}}
                     problems.extend(checks.nothing_acknowledged_is_lost(history, nodes, asked_s)[:1])
                 await asyncio.sleep(PAUSE_S)
 
@@ -399,10 +401,10 @@ class Scenes:
         """Repeats a request after errors that clients repeat. An earlier attempt may have succeeded: then a later one gets 404, or an
         error with the word ``done``."""
         until_s, is_repeated = self._history.now_s() + stretched(WORK_S), False
-        while (answer := await self._calls.ask(agent, method, path, token, body)).problem:
-            if is_repeated and (answer.status == 404 or (done and done in answer.problem)):
+        while (response := await self._calls.ask(agent, method, path, token, body)).problem:
+            if is_repeated and (response.status == 404 or (done and done in response.problem)):
                 break
-            assert answer.status not in (400, 403, 404), f"{path} at {agent.name}: {answer.problem}"
-            assert self._history.now_s() < until_s, f"{path} at {agent.name}: {answer.problem}"
+            assert response.status not in (400, 403, 404), f"{path} at {agent.name}: {response.problem}"
+            assert self._history.now_s() < until_s, f"{path} at {agent.name}: {response.problem}"
             is_repeated = True
             await asyncio.sleep(AFTER_FAILURE_S)

@@ -19,7 +19,7 @@ from ..harness.http import Json
 from . import schedule
 from .access import PROGRAMS, SERVICE
 from .agent import Agent
-from .calls import Answer, Calls
+from .calls import Calls, Response
 from .fleet import Fleet
 from .history import History
 from .machine import all_of
@@ -30,7 +30,7 @@ HANG_S: Final = 12.0
 """Enough for gossip to declare an agent failed that stands still."""
 FIREWALL_LIMIT_S: Final = 40
 """Agents probe an idle connection after 30 s."""
-ANSWER_LIMIT_S: Final = 1.0
+RESPONSE_LIMIT_S: Final = 1.0
 PAUSE_S: Final = 0.5
 QUIET_KEY: Final = "/v1/kv/quiet"
 
@@ -94,7 +94,7 @@ class Surroundings:
                 await asyncio.sleep(seconds - FIREWALL_LIMIT_S)
                 began_s = self._history.now_s()
                 await self.demand(writer, "PUT", QUIET_KEY, b"after")
-                await asyncio.wait(watches.values(), timeout=stretched(ANSWER_LIMIT_S))
+                await asyncio.wait(watches.values(), timeout=stretched(RESPONSE_LIMIT_S))
                 woken_s = self._history.now_s() - began_s
                 for agent, watch in watches.items():
                     if not watch.done() or watch.result().index <= index:
@@ -131,11 +131,11 @@ class Surroundings:
 
         await asyncio.gather(*map(ask, self._fleet.serving))
 
-    async def demand(self, agent: Agent, method: str, path: str, body: Json = b"", *, wait_s: float = 0.0) -> Answer:
+    async def demand(self, agent: Agent, method: str, path: str, body: Json = b"", *, wait_s: float = 0.0) -> Response:
         """Sends a request that must succeed at the first attempt. ``wait_s`` is the time for which it may have to wait."""
-        answer = await self._calls.ask(agent, method, path, body=body, within_s=wait_s + stretched(5.0))
-        assert not answer.problem, f"{path} at {agent.name}: {answer.problem}"
-        return answer
+        response = await self._calls.ask(agent, method, path, body=body, within_s=wait_s + stretched(5.0))
+        assert not response.problem, f"{path} at {agent.name}: {response.problem}"
+        return response
 
     def _note(self, scene: str, problem: str) -> None:
         self._history.verdicts.setdefault(UNNOTICED, []).append(f"at {self._history.now_s():.2f} s ({scene}): {problem}")
@@ -145,7 +145,7 @@ async def _look_up(agent: Agent, service: str) -> str:
     """Returns the sorted addresses, or why there are none."""
     question = dns.message.make_query(f"{service}.service.consul.", "A")
     try:
-        answer = await dns.asyncquery.udp(question, agent.place_of("dns").host.client_address, stretched(ANSWER_LIMIT_S), port=8600)
+        response = await dns.asyncquery.udp(question, agent.place_of("dns").host.client_address, stretched(RESPONSE_LIMIT_S), port=8600)
     except dns.exception.Timeout:
         return "no answer"
-    return " ".join(sorted(record.to_text() for rrset in answer.answer for record in rrset)) or answer.rcode().name
+    return " ".join(sorted(record.to_text() for rrset in response.answer for record in rrset)) or response.rcode().name

@@ -82,8 +82,8 @@ def test_damage_by_an_intruder_is_found_although_it_was_repaired() -> None:
 
 
 def test_nxdomain_is_found_once_the_service_is_registered() -> None:
-    answers = ((0, "NXDOMAIN"), (5, "SERVFAIL"), (7, "NXDOMAIN"))
-    found = history(*(Call(Kind.DNS, "s1", "web", at, at + 1, False, problem=problem) for at, problem in answers))
+    responses = ((0, "NXDOMAIN"), (5, "SERVFAIL"), (7, "NXDOMAIN"))
+    found = history(*(Call(Kind.DNS, "s1", "web", at, at + 1, False, problem=problem) for at, problem in responses))
     found.shifts.append(Shift(3, "all"))
     (problem,) = checks.dns_never_denies_the_service(found)
     assert problem.startswith("[7.00 to")
@@ -218,10 +218,10 @@ def test_the_truth_has_only_living_instances_and_keeps_a_dead_client_listed() ->
         ("the holder of the lock", "c2"),
         ("the holder of the lock", ""),
     ]
-    for question, answer in wrong:
-        (problem,) = checks.differences("s1", expected, right | {question: answer})
+    for question, response in wrong:
+        (problem,) = checks.differences("s1", expected, right | {question: response})
         assert problem.startswith(f"at s1, {question}: expected ")
-        assert problem.endswith(f", seen {answer!r}")
+        assert problem.endswith(f", seen {response!r}")
 
 
 def test_a_failed_instance_without_a_token_may_be_gone_and_must_not_pass() -> None:
@@ -255,7 +255,7 @@ def loss(at: float, session: str, problem: str = "") -> Call:
     ("found", "is_good"),
     [
         (history(hold(0, "a"), hold(2, "a"), hold(4, "b"), hold(6, "b")), True),
-        (history(hold(0, "a"), hold(2, "b"), hold(2.5, "a")), True),  # the two answers overlap
+        (history(hold(0, "a"), hold(2, "b"), hold(2.5, "a")), True),  # the two responses overlap
         (history(hold(0, "a"), hold(2, "b"), hold(4, "a")), False),
         (history(hold(0, "a"), hold(2, "b"), hold(2.5, "a"), hold(4, "c"), hold(6, "b")), False),
         (history(hold(0, "a"), hold(2, "b"), loss(4, "a")), True),
@@ -330,7 +330,7 @@ def test_a_session_may_end_only_if_its_program_did_not_ask(found: History, is_go
     [
         ("dated", 50, checks.VALID, None, True),
         ("dated", 50, "", None, False),
-        ("dated", 99.5, "", None, True),  # the answer came after the date
+        ("dated", 99.5, "", None, True),  # the response came after the date
         ("dated", 101, "", None, True),
         ("dated", 101, checks.VALID, None, False),
         ("dated", 50, "", 45, True),

@@ -85,9 +85,9 @@ def test_moved_machines_tell_the_truth_within_45_s_despite_a_namesake_and_a_wron
 
 
 def _new_session(machine: Machine) -> str:
-    answer = machine.api.put("/v1/session/create")
-    assert answer.status_code == 200, answer.text
-    return str(answer.json()["ID"])
+    response = machine.api.put("/v1/session/create")
+    assert response.status_code == 200, response.text
+    return str(response.json()["ID"])
 
 
 def _status_names(machines: Sequence[Machine], node: str) -> None:

@@ -51,7 +51,7 @@ def test_after_a_power_cut_a_majority_tells_the_truth_within_45_s(tmp_path: Path
 def _takes_a_lock(machine: Machine) -> bool:
     session = machine.api.put("/v1/session/create")
     assert session.status_code == 200, session.text
-    name = session.json()["ID"]  # a key for each try, because an earlier one may have succeeded without an answer
+    name = session.json()["ID"]  # a key for each try, because an earlier one may have succeeded without a response
     assert machine.api.put(f"/v1/kv/locks/{name}?acquire={name}").text == "true"
     assert machine.api.get(f"/v1/kv/locks/{name}").json()[0]["Session"] == name
     return True

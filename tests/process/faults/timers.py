@@ -13,7 +13,7 @@ from typing import Final
 from ..harness.http import Json
 from . import access
 from .agent import Agent
-from .calls import Answer, Calls
+from .calls import Calls, Response
 from .checks import ENDED, LOCK_DELAY_S, SESSION_TTL_S
 from .history import History, Kind, Term
 
@@ -48,10 +48,10 @@ class Timers:
             self.delayed_since_s = began
             while len(self._history.rollbacks) == rollbacks:  # a rollback may bring the first session back, or take the second
                 agent = self._choose()
-                answer = await self._calls.ask(agent, "PUT", f"/v1/kv/{key}?acquire={second}", within_s=PATIENCE_S)
-                if answer.body:
+                response = await self._calls.ask(agent, "PUT", f"/v1/kv/{key}?acquire={second}", within_s=PATIENCE_S)
+                if response.body:
                     self._calls.note(Kind.DELAY, agent, key, began, second)
-                if answer.body or "invalid session" in answer.problem.lower():
+                if response.body or "invalid session" in response.problem.lower():
                     break
                 await asyncio.sleep(PAUSE_S)
             self.delayed_since_s = math.inf
@@ -67,9 +67,9 @@ class Timers:
             while not has_ended:
                 await asyncio.sleep(1.0)
                 agent, began = next(turns), self._history.now_s()
-                answer = await self._calls.ask(agent, "PUT", f"/v1/session/renew/{session}", within_s=PATIENCE_S)
-                has_ended = answer.status == 404
-                self._calls.note(Kind.RENEWAL, agent, session, began, ENDED * has_ended, problem="" if has_ended else answer.problem)
+                response = await self._calls.ask(agent, "PUT", f"/v1/session/renew/{session}", within_s=PATIENCE_S)
+                has_ended = response.status == 404
+                self._calls.note(Kind.RENEWAL, agent, session, began, ENDED * has_ended, problem="" if has_ended else response.problem)
 
     async def use_dated_tokens(self) -> None:
         """The test names the date, so it is right whatever the clock of the leader says. Each token is used until after its date."""
@@ -86,12 +86,12 @@ class Timers:
                 await asyncio.sleep(2.0)
 
     async def _new_session(self, **fields: str) -> str:
-        while not (answer := await self._put("/v1/session/create", {"Node": access.PROGRAMS, "Checks": [], **fields})).body:
+        while not (response := await self._put("/v1/session/create", {"Node": access.PROGRAMS, "Checks": [], **fields})).body:
             pass
-        return str(answer.body["ID"])
+        return str(response.body["ID"])
 
-    async def _put(self, path: str, body: Json = b"", token: str = "load") -> Answer:
-        answer = await self._calls.ask(self._choose(), "PUT", path, token, body, within_s=PATIENCE_S)
-        if not answer.body:
+    async def _put(self, path: str, body: Json = b"", token: str = "load") -> Response:
+        response = await self._calls.ask(self._choose(), "PUT", path, token, body, within_s=PATIENCE_S)
+        if not response.body:
             await asyncio.sleep(PAUSE_S)
-        return answer
+        return response

@@ -100,7 +100,7 @@ def verdicts_in(status: Json) -> str:
 
 
 def admits(said: str, word: str) -> bool:
-    """Whether what ``Calls.status`` returned is an answer of the agent, other than ``WELL``, with this word. ``WELL`` is one word, and so
+    """Whether what ``Calls.status`` returned is a response of the agent, other than ``WELL``, with this word. ``WELL`` is one word, and so
     is the name of an error of the connection."""
     return " " in said and word in said
 

@@ -101,9 +101,9 @@ def health_names(machines: Sequence[Machine], clients: Sequence[Machine]) -> boo
     """The same for ``/v1/health/service``."""
     expected = " ".join(sorted(instance_at(each.name, web_port(each), each.host) for each in clients))
     for machine in machines:
-        answer = machine.api.get("/v1/health/service/web?passing")
-        assert answer.status_code == 200, f"{machine.name}: {answer.text}"
-        assert (seen := instances_in(answer.json())) == expected, f"{machine.name}: {seen}"
+        response = machine.api.get("/v1/health/service/web?passing")
+        assert response.status_code == 200, f"{machine.name}: {response.text}"
+        assert (seen := instances_in(response.json())) == expected, f"{machine.name}: {seen}"
     return True
 
 

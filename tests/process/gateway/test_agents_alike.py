@@ -67,14 +67,14 @@ def masked(value: Any, name: str = "") -> Any:
     return f"<{name}>" if name in MASKED and value not in (None, "") else PLACE.sub("<place>", value) if isinstance(value, str) else value
 
 
-def said(answer: httpx.Response) -> Any:
+def said(response: httpx.Response) -> Any:
     """Status, and the body as JSON where it is."""
     # A bad request is 400 here, and what is missing from the path is one (docs/reference/differences.md).
-    status = 400 if answer.status_code == 500 and answer.text.startswith("Bad request:") else answer.status_code
+    status = 400 if response.status_code == 500 and response.text.startswith("Bad request:") else response.status_code
     try:
-        return status, masked(without_newer_fields(json.loads(answer.text)))
+        return status, masked(without_newer_fields(json.loads(response.text)))
     except ValueError:
-        return status, PLACE.sub("<place>", answer.text)
+        return status, PLACE.sub("<place>", response.text)
 
 
 WEB = {
@@ -254,13 +254,13 @@ def test_every_step_of_the_script_is_answered_alike(both: Both) -> None:
 
 @pytest.mark.parametrize(("method", "path", "body"), REFUSED)
 def test_what_one_refuses_the_other_refuses_with_a_reason(both: Both, method: str, path: str, body: object) -> None:
-    for answer in both.ask(method, path, body):
-        assert answer.status_code >= 400
-        assert answer.text.strip()
+    for response in both.ask(method, path, body):
+        assert response.status_code >= 400
+        assert response.text.strip()
 
 
 def test_health_of_the_servers_has_the_same_fields(both: Both) -> None:
-    theirs, ours = eventually(lambda: [answer.json() for answer in both.ask("GET", "/v1/operator/autopilot/health")], 20.0)
+    theirs, ours = eventually(lambda: [response.json() for response in both.ask("GET", "/v1/operator/autopilot/health")], 20.0)
     assert list(ours) == list(theirs)
     assert list(ours["Servers"][0]) == list(theirs["Servers"][0])
 

@@ -33,6 +33,6 @@ def test_queries_and_datacenters_outlast_the_server_but_not_a_change_of_permissi
         getattr(server, fault)()
         assert client.api.get(QUERY).status_code == 500
         client.api.act_for(kept["SecretID"])
-        answer = client.api.get(QUERY).raise_for_status()
-        assert ([each["Node"]["Node"] for each in answer.json()["Nodes"]], answer.headers["X-Consul-KnownLeader"]) == (["db1"], "false")
+        response = client.api.get(QUERY).raise_for_status()
+        assert ([each["Node"]["Node"] for each in response.json()["Nodes"]], response.headers["X-Consul-KnownLeader"]) == (["db1"], "false")
         assert client.api.get(LIST).json() == ["dc1"]

@@ -32,11 +32,11 @@ def test_a_failed_check_is_shown_with_its_reason_and_in_the_stream(node: Deploym
     api = node.api
     api.register("app-9", "127.0.0.9", Service={"ID": "web-1", "Service": "web", "Port": 8080, "Tags": ["<eu>"]})
     try:
-        with httpx.stream("GET", f"http://{api.address}/v1/console/watch?list=services", timeout=30, **PLAIN) as answer:
-            assert answer.headers["content-type"] == "text/event-stream"
-            assert answer.headers["content-encoding"] == "gzip"
+        with httpx.stream("GET", f"http://{api.address}/v1/console/watch?list=services", timeout=30, **PLAIN) as response:
+            assert response.headers["content-type"] == "text/event-stream"
+            assert response.headers["content-encoding"] == "gzip"
             assert OPEN_STREAMS.format(1) in api.get("/v1/agent/metrics?format=prometheus").text
-            found = events(answer.iter_lines())
+            found = events(response.iter_lines())
             name, services = next(found)
             assert (name, [row["name"] for row in services["rows"] if row["state"] == "passing"]) == ("all", ["consul", "web"])
             api.register("app-9", "127.0.0.9", Check=CRITICAL)
@@ -75,6 +75,6 @@ def test_a_locked_key_names_its_holder(node: Deployment) -> None:
 
 def test_a_mistake_is_named_by_the_agent_or_by_the_servers(agent: Deployment) -> None:
     for target, name in (("services?limit=5000", "limit"), ("services?after=nonsense", "after"), ("instances", "service")):
-        answer = agent.api.get(f"/v1/console/{target}")
-        assert answer.status_code == 400
-        assert f"parameter {name}" in answer.text
+        response = agent.api.get(f"/v1/console/{target}")
+        assert response.status_code == 400
+        assert f"parameter {name}" in response.text

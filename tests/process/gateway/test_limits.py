@@ -71,9 +71,9 @@ def test_what_goes_over_a_limit_is_told_its_name_and_closed(start_dev: Start, tm
         with raw(node) as connection:
             with contextlib.suppress(ConnectionError):  # idle for too long before anything was said
                 connection.sendall(sent)
-            answer = all_of(connection)
-        assert answer.startswith(said), limit
-        assert bool(answer) == bool(said), limit
+            response = all_of(connection)
+        assert response.startswith(said), limit
+        assert bool(response) == bool(said), limit
 
 
 def test_connections_and_blocked_queries_are_bounded_and_a_reload_changes_it(limited: tuple[Deployment, Path]) -> None:

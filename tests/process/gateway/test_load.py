@@ -83,9 +83,9 @@ def test_a_transaction_reads_11_mb_through_both_agents(pair: tuple[Node, Node, P
     for number in range(28):
         assert server.api.put(f"/v1/kv/t/{number:02}", "x" * 400_000).status_code == 200
     for node in (server, client):
-        answer = node.api.put("/v1/txn", [{"KV": {"Verb": "get-tree", "Key": "t/"}}], within_s=30)
-        assert answer.status_code == 200, answer.text[:200]
-        found = [(each["KV"]["Key"], len(base64.b64decode(each["KV"]["Value"]))) for each in answer.json()["Results"]]
+        response = node.api.put("/v1/txn", [{"KV": {"Verb": "get-tree", "Key": "t/"}}], within_s=30)
+        assert response.status_code == 200, response.text[:200]
+        found = [(each["KV"]["Key"], len(base64.b64decode(each["KV"]["Value"]))) for each in response.json()["Results"]]
         assert found == [(f"t/{number:02}", 400_002) for number in range(28)]
 
 
@@ -125,6 +125,8 @@ def test_a_long_list_fails_its_own_write_and_not_the_stream(pair: tuple[Node, No
     hello = make_hello(Identity(name="test", id="", datacenter="dc1", address=""), "gateway", "")
     requests = [catalog_stream_pb2.WriteRequest(hello=hello), catalog_stream_pb2.WriteRequest(batch={"writes": writes})]
     with grpc.insecure_channel(pair[0].grpc_address) as channel:
-        answers = catalog_stream_pb2_grpc.CatalogStreamServiceStub(channel).Write(iter(requests), timeout=20)
-        fields = {result.sequence: (result.error.field, bool(result.index)) for answer in answers for result in answer.results.results}
+        responses = catalog_stream_pb2_grpc.CatalogStreamServiceStub(channel).Write(iter(requests), timeout=20)
+        fields = {
+            result.sequence: (result.error.field, bool(result.index)) for response in responses for result in response.results.results
+        }
     assert fields == {1: ("command.register.checks", False), 2: ("", True)}

@@ -89,10 +89,10 @@ def try_out(operation: Any, mode: Any) -> int:
     def ask(case: Any) -> None:
         nonlocal asked
         asked += 1
-        answer = case.call(timeout=LIMIT_S)
-        if answer.status_code >= 500:
-            assert any(words in answer.text for words in CONSULS_500) or is_health(operation, answer), (
-                f"{case.as_curl_command()}: {answer.text}"
+        response = case.call(timeout=LIMIT_S)
+        if response.status_code >= 500:
+            assert any(words in response.text for words in CONSULS_500) or is_health(operation, response), (
+                f"{case.as_curl_command()}: {response.text}"
             )
 
     try:
@@ -103,6 +103,6 @@ def try_out(operation: Any, mode: Any) -> int:
     return asked
 
 
-def is_health(operation: Any, answer: Any) -> bool:
+def is_health(operation: Any, response: Any) -> bool:
     """503 is what a critical service has."""
-    return "/agent/health/" in operation.path and answer.status_code == 503
+    return "/agent/health/" in operation.path and response.status_code == 503

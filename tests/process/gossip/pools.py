@@ -23,6 +23,6 @@ def metric(agent, name):
     return next((float(line.removeprefix(prefix)) for line in metrics(agent).splitlines() if line.startswith(prefix)), 0.0)
 
 
-def json(answer):
-    assert answer.status_code == 200, answer.text
-    return answer.json()
+def json(response):
+    assert response.status_code == 200, response.text
+    return response.json()

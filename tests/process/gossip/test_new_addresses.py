@@ -19,8 +19,8 @@ pytestmark = pytest.mark.process
 
 
 def value(agent: Machine, key: str = "key") -> str:
-    answer = agent.api.get(f"/v1/kv/{key}?raw")
-    return answer.json() if answer.status_code == 200 else ""
+    response = agent.api.get(f"/v1/kv/{key}?raw")
+    return response.json() if response.status_code == 200 else ""
 
 
 def write(agent: Machine, text: str) -> None:

@@ -39,7 +39,7 @@ class Record:
 class Callers:
     """A thread for each call, from entering to leaving; leaving fails when one broke its promise.
 
-    A connection that is refused is an error in time, as any caller sees it; an answer that does not come in time is a hang.
+    A connection that is refused is an error in time, as any caller sees it; a response that does not come in time is a hang.
     """
 
     def __init__(self, address: str, calls: Mapping[str, Call]) -> None:
@@ -72,15 +72,15 @@ class Callers:
     def _once(self, ask: Callable[[], httpx.Response], call: Call, record: Record) -> None:
         started = time.monotonic()
         try:
-            answer = ask()
+            response = ask()
         except httpx.TimeoutException:
             record.problem = f"{call.path}: no answer within {call.limit_s} s"
             return
         except httpx.TransportError as error:
             said = f"{type(error).__name__}: {error}"
         else:
-            said = "" if answer.status_code == OK else f"{answer.status_code} {answer.text.strip()}"
-            if said and (answer.status_code < SERVER_ERROR or not answer.text.strip()):
+            said = "" if response.status_code == OK else f"{response.status_code} {response.text.strip()}"
+            if said and (response.status_code < SERVER_ERROR or not response.text.strip()):
                 record.problem = f"{call.path}: {said!r} is no clear error"
         record.done += 1
         record.slowest_s = max(record.slowest_s, time.monotonic() - started)

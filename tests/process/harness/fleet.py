@@ -88,9 +88,9 @@ class Node(Deployment):
 
     def nodes(self, query: str = "") -> list[str]:
         """Names in the catalog, in order."""
-        answer = self.api.get(f"/v1/catalog/nodes{query}", within_s=10.0)
-        assert answer.status_code == 200, answer.text
-        return sorted(node["Node"] for node in answer.json())
+        response = self.api.get(f"/v1/catalog/nodes{query}", within_s=10.0)
+        assert response.status_code == 200, response.text
+        return sorted(node["Node"] for node in response.json())
 
     def leader(self) -> str:
         return str(self.api.get("/v1/status/leader", within_s=2.0).json())

@@ -41,20 +41,20 @@ class Api:
     def ask(
         self, method: str, path: str, body: Json = None, *, within_s: float = LIMIT_S, headers: Mapping[str, str] | None = None
     ) -> httpx.Response:
-        """One request. ``body`` is sent as JSON; ``within_s``, stretched, limits the wait for the answer."""
+        """One request. ``body`` is sent as JSON; ``within_s``, stretched, limits the wait for the response."""
         return self._client.request(method, path, json=body, timeout=stretched(within_s), headers=headers)
 
     def register(self, node: str, address: str, **more: Json) -> None:
         """``/v1/catalog/register``, which must succeed."""
-        answer = self.put("/v1/catalog/register", {"Node": node, "Address": address, **more})
-        assert answer.status_code == 200, answer.text
+        response = self.put("/v1/catalog/register", {"Node": node, "Address": address, **more})
+        assert response.status_code == 200, response.text
 
     def deregister(self, node: str) -> None:
         """Takes a node with everything on it out of the catalog."""
-        answer = self.put("/v1/catalog/deregister", {"Node": node})
-        assert answer.status_code == 200, answer.text
+        response = self.put("/v1/catalog/deregister", {"Node": node})
+        assert response.status_code == 200, response.text
 
 
-def index_of(answer: httpx.Response) -> int:
+def index_of(response: httpx.Response) -> int:
     """``X-Consul-Index``."""
-    return int(answer.headers["X-Consul-Index"])
+    return int(response.headers["X-Consul-Index"])

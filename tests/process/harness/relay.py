@@ -115,7 +115,7 @@ async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 
 class _Listener(asyncio.DatagramProtocol):
-    """Datagrams for the node; its answers go back through a socket for each sender, from the address that was asked."""
+    """Datagrams for the node; its responses go back through a socket for each sender, from the address that was asked."""
 
     def __init__(self, inside: tuple[str, int], let_through: Callable[[str], bool]) -> None:
         self._inside = inside
@@ -146,7 +146,7 @@ class _Listener(asyncio.DatagramProtocol):
     async def _open(self, address: tuple[str, int]) -> None:
         loop = asyncio.get_running_loop()
         transport, _ = await loop.create_datagram_endpoint(
-            lambda: _Back(lambda answer: self._answer(answer, address)), local_addr=("127.0.0.1", 0), family=socket.AF_INET
+            lambda: _Back(lambda response: self._answer(response, address)), local_addr=("127.0.0.1", 0), family=socket.AF_INET
         )
         self._flows[address] = transport
         for data in self._waiting.pop(address):
@@ -166,11 +166,11 @@ class _Listener(asyncio.DatagramProtocol):
 
 
 class _Back(asyncio.DatagramProtocol):
-    def __init__(self, answer: Callable[[bytes], None]) -> None:
-        self._answer = answer
+    def __init__(self, response: Callable[[bytes], None]) -> None:
+        self._response = response
 
     def datagram_received(self, data: bytes, _address: tuple[str, int]) -> None:
-        self._answer(data)
+        self._response(data)
 
 
 class Network:

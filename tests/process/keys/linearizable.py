@@ -25,7 +25,7 @@ class Timed(Protocol):
 State = TypeVar("State")
 Call = TypeVar("Call", bound=Timed)
 Step = Callable[[State, Call], State | None]
-"""The state after a call that took effect in this state; None if the call cannot have had its answer there."""
+"""The state after a call that took effect in this state; None if the call cannot have had its response there."""
 
 
 class Possible(NamedTuple, Generic[State]):

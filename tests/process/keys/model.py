@@ -35,7 +35,7 @@ class Call:
 
     ``value`` is what it writes, or what a read saw; no two calls write the same one, so a value stands for a ModifyIndex. ``expected``
     is the value that a compare-and-set wants to replace (None: there must be no such key). ``session`` is the one that acquires, releases
-    or ends, or the holder that a read saw. ``done`` is the answer: true or false.
+    or ends, or the holder that a read saw. ``done`` is the response: true or false.
     """
 
     kind: Kind
@@ -54,7 +54,7 @@ class Call:
 
 
 def step(key: Key, call: Call) -> Key | None:
-    """The key after this call, or None if the call cannot have had its answer."""
+    """The key after this call, or None if the call cannot have had its response."""
     match call.kind:
         case Kind.READ:
             return key if (key.value, key.session) == (call.value, call.session) else None

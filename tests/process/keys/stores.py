@@ -37,7 +37,7 @@ EXPECTED: Final = (
 
 
 class Unanswered(Exception):
-    """No answer, or a server's error: the caller does not know what became of the call."""
+    """No response, or a server's error: the caller does not know what became of the call."""
 
 
 class Refused(Unanswered):
@@ -45,7 +45,7 @@ class Refused(Unanswered):
 
 
 class Unclear(Exception):
-    """An answer that nothing here excuses."""
+    """A response that nothing here excuses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,23 +99,23 @@ class HttpStore:
         self._http.close()
 
     def read(self, key: str, *, consistent: bool) -> Seen:
-        answer = self._ask("GET", f"/kv/{key}{'?consistent' if consistent else ''}", missing=True)
-        return seen_in(key, answer)
+        response = self._ask("GET", f"/kv/{key}{'?consistent' if consistent else ''}", missing=True)
+        return seen_in(key, response)
 
     def change(self, change: Change) -> tuple[bool, int]:
         path = f"/kv/{change.key}"
         match change.kind:
             case Kind.PUT:
-                answer = self._ask("PUT", path, change.value)
+                response = self._ask("PUT", path, change.value)
             case Kind.CAS:
-                answer = self._ask("PUT", f"{path}?cas={change.index}", change.value)
+                response = self._ask("PUT", f"{path}?cas={change.index}", change.value)
             case Kind.ACQUIRE | Kind.RELEASE:
-                answer = self._ask("PUT", f"{path}?{change.kind.value}={change.session}", change.value)
+                response = self._ask("PUT", f"{path}?{change.kind.value}={change.session}", change.value)
             case Kind.DELETE:
-                answer = self._ask("DELETE", path)
+                response = self._ask("DELETE", path)
             case _:
-                answer = self._ask("DELETE", f"{path}?cas={change.index}")
-        return answer.json(), 0
+                response = self._ask("DELETE", f"{path}?cas={change.index}")
+        return response.json(), 0
 
     def create_session(self, lock_delay_s: int) -> str:
         settings = {"NodeChecks": [], "LockDelay": f"{lock_delay_s}s"}
@@ -126,22 +126,22 @@ class HttpStore:
 
     def _ask(self, method: str, path: str, body: str | None = None, *, missing: bool = False) -> httpx.Response:
         try:
-            answer = self._http.request(method, path, content=body)
+            response = self._http.request(method, path, content=body)
         except (httpx.ConnectError, httpx.ConnectTimeout) as error:
             raise Refused from error
         except httpx.HTTPError as error:
             raise Unanswered from error
-        if answer.status_code == httpx.codes.OK or (missing and answer.status_code == httpx.codes.NOT_FOUND):
-            return answer
-        if answer.status_code < httpx.codes.INTERNAL_SERVER_ERROR or not answer.text.strip():
-            raise Unclear(f"{self.server}: {method} {path}: {answer.status_code} {answer.text!r}")
-        raise Unanswered(answer.text)
+        if response.status_code == httpx.codes.OK or (missing and response.status_code == httpx.codes.NOT_FOUND):
+            return response
+        if response.status_code < httpx.codes.INTERNAL_SERVER_ERROR or not response.text.strip():
+            raise Unclear(f"{self.server}: {method} {path}: {response.status_code} {response.text!r}")
+        raise Unanswered(response.text)
 
 
-def seen_in(key: str, answer: httpx.Response) -> Seen:
-    if answer.status_code == httpx.codes.NOT_FOUND:
+def seen_in(key: str, response: httpx.Response) -> Seen:
+    if response.status_code == httpx.codes.NOT_FOUND:
         return Seen(key, None)
-    (entry,) = answer.json()
+    (entry,) = response.json()
     value = base64.b64decode(entry["Value"] or "").decode()
     return Seen(key, value, entry.get("Session", ""), entry["ModifyIndex"], entry["LockIndex"])
 
@@ -159,17 +159,17 @@ class GrpcStore:
 
     def read(self, key: str, *, consistent: bool) -> Seen:
         consistency = CONSISTENCY_CONSISTENT if consistent else CONSISTENCY_UNSPECIFIED
-        answer = self._ask(self._keys.GetKeys, keys_pb2.GetKeysRequest(keys=[key.encode()], consistency=consistency))
-        (result,) = answer.results
+        response = self._ask(self._keys.GetKeys, keys_pb2.GetKeysRequest(keys=[key.encode()], consistency=consistency))
+        (result,) = response.results
         return seen_of(result.record) if result.HasField("record") else Seen(key, None)
 
     def change(self, change: Change) -> tuple[bool, int]:
         key = change.key.encode()
         match change.kind:
             case Kind.DELETE:
-                answer = self._ask(self._keys.DeleteKeys, keys_pb2.DeleteKeysRequest(key=key))
+                response = self._ask(self._keys.DeleteKeys, keys_pb2.DeleteKeysRequest(key=key))
             case Kind.DELETE_CAS:
-                answer = self._ask(self._keys.DeleteKeys, keys_pb2.DeleteKeysRequest(key=key, only_at_index=change.index))
+                response = self._ask(self._keys.DeleteKeys, keys_pb2.DeleteKeysRequest(key=key, only_at_index=change.index))
             case _:
                 condition: dict[Kind, dict[str, Any]] = {
                     Kind.CAS: {"only_at_index": change.index},
@@ -177,8 +177,8 @@ class GrpcStore:
                     Kind.RELEASE: {"release": change.session},
                 }
                 request = keys_pb2.PutKeyRequest(key=key, value=change.value.encode(), **condition.get(change.kind, {}))
-                answer = self._ask(self._keys.PutKey, request)
-        return answer.applied, answer.index
+                response = self._ask(self._keys.PutKey, request)
+        return response.applied, response.index
 
     def create_session(self, lock_delay_s: int) -> str:
         session = sessions_pb2.Session(node=self.server, lock_delay_ns=lock_delay_s * 10**9)

@@ -30,9 +30,9 @@ SNAPSHOTS = '-hcl=raft_snapshot_threshold = 20 raft_snapshot_interval = "1s" raf
 
 
 def done(api: Api, method: str, path: str, body: Any = None) -> int:
-    answer = api.ask(method, path, body)
-    assert answer.status_code == 200, answer.text
-    return index_of(answer)
+    response = api.ask(method, path, body)
+    assert response.status_code == 200, response.text
+    return index_of(response)
 
 
 def encoded(text: str) -> str:
@@ -68,8 +68,8 @@ def test_answers_have_the_documented_form(shared_dev: Deployment) -> None:
         assert api.get(f"{key}?{query}").json()["Versions"] == expected, query
     assert [api.get(f"{key}?at={at}").status_code for at in (old, "2001-01-01T00:00:00Z", "0001-01-02T00:00:00Z")] == [409] * 3
     for query in ("at=", "at=soon", f"at={2**63}", f"at={2**64}", "at=1&deleted", "limit=0", "page=x", "version=-1"):
-        answer = api.get(f"{key}?{query}")
-        assert (answer.status_code, query.partition("=")[0] in answer.text) == (400, True), query
+        response = api.get(f"{key}?{query}")
+        assert (response.status_code, query.partition("=")[0] in response.text) == (400, True), query
     assert [api.put(f"{PREFIXES}/{rest}").status_code for rest in ("x?keep=0", "x?keep=1001", "x" * 1025, "form")] == [400, 400, 400, 409]
     assert [api.ask("DELETE", path).status_code for path in (f"{key}?recurse", "/v1/kv-history/", key)] == [400, 400, 200]
     assert api.get(key).json()["Versions"] == [gone]

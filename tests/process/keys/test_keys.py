@@ -1,6 +1,6 @@
 """Keys, compare-and-set, locks and watches while servers are killed with -9, stopped by SIGSTOP and started again at random.
 
-A model explains every answer (``linearizable``), so no acknowledged write is lost, no read goes back and no lock has two holders. The
+A model explains every response (``linearizable``), so no acknowledged write is lost, no read goes back and no lock has two holders. The
 same clients ask the real Consul, which shows that they ask for no more than it promises.
 
 ``ROSTRA_CHAOS_S=300`` runs each for so many seconds; ``ROSTRA_CHAOS_SEED`` repeats the choices of a run.

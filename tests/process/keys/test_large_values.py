@@ -89,8 +89,8 @@ async def test_a_client_agent_takes_large_values_through_every_listener(fleet: F
         watches = [pool.submit(client.api.get, f"/v1/kv/{path}index={index}", within_s=90) for path in ("big/a?", "big/?recurse&")]
         assert put(client, "big/a", iter([B[:100], B[100:]])).text == "true"
         assert [b64decode(watch.result().json()[0]["Value"]) == B for watch in watches] == [True, True]
-    answer = transact(client, set_key("big/t", A[:1_100_000]), {"Verb": "get", "Key": "big/a"})
-    assert (answer.status_code, b64decode(answer.json()["Results"][1]["KV"]["Value"]) == B) == (200, True)
+    response = transact(client, set_key("big/t", A[:1_100_000]), {"Verb": "get", "Key": "big/a"})
+    assert (response.status_code, b64decode(response.json()["Results"][1]["KV"]["Value"]) == B) == (200, True)
     with grpc.insecure_channel(client.grpc_address, [("grpc.max_receive_message_length", 12 << 20)]) as channel:
         stub = keys_pb2_grpc.KeyValueServiceStub(channel)
         assert stub.PutKey(keys_pb2.PutKeyRequest(key=b"big/a", value=A), timeout=60).applied
@@ -143,14 +143,14 @@ def test_the_released_version_is_never_sent_what_it_cannot_take(tmp_path: Path) 
     (old,), old_client, client = fleet.servers, fleet.add_client("old"), fleet.add_client("client", RAISED)
     old.program, old_client.program = released, released
     with fleet.running():
-        for answer in (put(client, "a", A), put(client, "a", A[:600_000]), transact(client, set_key("a", A[:2_000_000]))):
-            assert (answer.status_code, "version 0." in answer.text) == (501, True), answer.text
+        for response in (put(client, "a", A), put(client, "a", A[:600_000]), transact(client, set_key("a", A[:2_000_000]))):
+            assert (response.status_code, "version 0." in response.text) == (501, True), response.text
         new = fleet.add_server("new", RAISED)
         fleet.start()
         assert fleet.leader() is old
         for value, reason in ((A, "needs level 3"), (A[:600_000], "level 3")):
-            answer = put(new, "a", value)
-            assert (answer.status_code, reason in answer.text) == (501, True), answer.text
+            response = put(new, "a", value)
+            assert (response.status_code, reason in response.text) == (501, True), response.text
         assert put(new, "small", A[:500_000]).text == "true"
 
         old.kill()

@@ -84,8 +84,8 @@ def fill(kv: Kv, count: int) -> None:
     assert kv("import", json.dumps([{"key": f"c/{number:04}", "value": "eA=="} for number in range(count)])).code == 0
 
 
-def on_terminal(*words: str, answer: str = "", meanwhile: Callable[[], object] = lambda: None) -> tuple[int, str]:
-    """Runs ``rostra kv …`` on a terminal. At its question, calls ``meanwhile`` and types the answer."""
+def on_terminal(*words: str, response: str = "", meanwhile: Callable[[], object] = lambda: None) -> tuple[int, str]:
+    """Runs ``rostra kv …`` on a terminal. At its question, calls ``meanwhile`` and types the response."""
     terminal, theirs = pty.openpty()
     command, environment = [sys.executable, "-m", "rostra.cli", "kv", *words], {**os.environ, "TERM": "xterm"}
     with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=environment) as process:
@@ -96,7 +96,7 @@ def on_terminal(*words: str, answer: str = "", meanwhile: Callable[[], object] =
                 shown += os.read(terminal, 65536)
                 if shown.endswith(b"[y/N] "):
                     meanwhile()
-                    os.write(terminal, f"{answer}\n".encode())
+                    os.write(terminal, f"{response}\n".encode())
     os.close(terminal)
     return process.returncode, shown.decode().replace("\r\n", "\n")
 
@@ -284,19 +284,19 @@ def test_a_locked_key_stops_a_rollback_before_any_write(closed: Deployment, kv: 
 def test_on_a_terminal_it_asks_and_obeys_no_control_character(closed: Deployment, keys: sync.Keys) -> None:
     index = now(closed)
     keys.put("c/\x1b[2J\n", "\x1b[2J\r")
-    code, shown = on_terminal("rollback", "-recurse", "-to", index, "c/", answer="n")
+    code, shown = on_terminal("rollback", "-recurse", "-to", index, "c/", response="n")
     assert shown == "c/\\x1b[2J\\n: 5 bytes → no key\n@@ -1 +0,0 @@\n-\\x1b[2J\\r\nRoll back 1 key? [y/N] n\nNothing was changed\n"
     assert (code, len(state(keys))) == (1, 1)
     for words in (["history"], ["get", "-at", now(closed)]):
         assert on_terminal(*words, "-recurse", "c/")[1].count("\\x1b[2J\\n") == 1
-    assert (on_terminal("history", "disable", "c/", answer="n")[0], len(keys.history("c/", recurse=True).versions)) == (1, 1)
+    assert (on_terminal("history", "disable", "c/", response="n")[0], len(keys.history("c/", recurse=True).versions)) == (1, 1)
 
 
 def test_a_long_rollback_warns_first_and_stops_at_a_key_that_changed_meanwhile(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
     fill(kv, 1100)  # more than a page
     good, index = state(keys), now(closed)
     keys.delete_all("c/")
-    code, shown = on_terminal("rollback", "-recurse", "-to", index, "c/", answer="y", meanwhile=lambda: keys.put("c/0300", "theirs"))
+    code, shown = on_terminal("rollback", "-recurse", "-to", index, "c/", response="y", meanwhile=lambda: keys.put("c/0300", "theirs"))
     assert "Warning: the rollback is not atomic: it takes 9 transactions.\nRoll back 1100 keys? [y/N]" in shown
     assert "Restoring" in shown
     assert shown.endswith('Error! stopped at "c/0300": it has changed meanwhile; keys restored before that: 256\n')
@@ -312,7 +312,7 @@ def test_a_value_too_large_for_a_transaction_is_written_with_cas_too(closed: Dep
     keys.put("c/a", large, flags=3)
     index = now(closed)
     keys.put("c/a", "bad")
-    code, shown = on_terminal("rollback", "-to", index, "c/a", answer="y", meanwhile=lambda: keys.put("c/a", "theirs"))
+    code, shown = on_terminal("rollback", "-to", index, "c/a", response="y", meanwhile=lambda: keys.put("c/a", "theirs"))
     assert (code, "it has changed meanwhile" in shown, state(keys)) == (1, True, {"c/a": (b"theirs", 0)})
     assert kv("rollback", "-yes", "-to", index, "c/a").code == 0
     assert state(keys) == {"c/a": (large, 3)}

@@ -46,7 +46,7 @@ class Watcher(Protocol):
 
 
 class BlockingQueries:
-    """``GET /v1/kv/baton?index=…`` again and again, with the index of the last answer, whichever server gave it."""
+    """``GET /v1/kv/baton?index=…`` again and again, with the index of the last response, whichever server gave it."""
 
     def __init__(self) -> None:
         self.number = 0
@@ -56,16 +56,16 @@ class BlockingQueries:
     def follow(self, server: Machine) -> None:
         url = f"http://{server.http}/v1/kv/{BATON}?index={self._index}&wait={WAIT_S}s"
         try:
-            answer = self._http.get(url)
+            response = self._http.get(url)
         except httpx.HTTPError as error:
             raise Unanswered from error
         except RuntimeError as error:
             if self._http.is_closed:  # by another thread, just before this request
                 raise Unanswered from error
             raise
-        if answer.status_code >= httpx.codes.INTERNAL_SERVER_ERROR:
-            raise Unanswered(answer.text)
-        seen, self._index = seen_in(BATON, answer), int(answer.headers["X-Consul-Index"])
+        if response.status_code >= httpx.codes.INTERNAL_SERVER_ERROR:
+            raise Unanswered(response.text)
+        seen, self._index = seen_in(BATON, response), int(response.headers["X-Consul-Index"])
         _advance(self, int(seen.value or 0))
 
     def close(self) -> None:

@@ -64,11 +64,11 @@ class DirectReader:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         request = AdmitLink(invitation=invite.secret, expires_s=invite.expires_s, key=public_part(key).decode())
-        answer = asyncio.run(ask(f"{provider.catalogs[0].host}:{provider.site.admission_port}", context, SERVER_NAME, request))
-        self.authority = answer.authority.encode()
-        self.key_and_certificate = key + answer.certificate.encode()
-        self.credentials = grpc.ssl_channel_credentials(self.authority, key, answer.certificate.encode())
-        self.mark = (LINK_KEY, f"{answer.member} {key_digest(read_public_key(public_part(key))).hex()}")
+        response = asyncio.run(ask(f"{provider.catalogs[0].host}:{provider.site.admission_port}", context, SERVER_NAME, request))
+        self.authority = response.authority.encode()
+        self.key_and_certificate = key + response.certificate.encode()
+        self.credentials = grpc.ssl_channel_credentials(self.authority, key, response.certificate.encode())
+        self.mark = (LINK_KEY, f"{response.member} {key_digest(read_public_key(public_part(key))).hex()}")
         self.token = (TOKEN_KEY, provider.site.token)
         self.server_port = f"{(provider.splits[0].consensus if provider.splits else provider.first).host}:{provider.site.ports.server}"
 

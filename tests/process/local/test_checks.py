@@ -64,8 +64,8 @@ def outputs(node: Deployment) -> dict[str, str]:
 
 
 def add(node: Deployment, name: str, **check: Any) -> None:
-    answer = node.api.put("/v1/agent/check/register", {"Name": name, "Interval": "1s", **check})
-    assert answer.status_code == 200, answer.text
+    response = node.api.put("/v1/agent/check/register", {"Name": name, "Interval": "1s", **check})
+    assert response.status_code == 200, response.text
 
 
 @contextlib.contextmanager
@@ -132,8 +132,8 @@ def test_an_alias_follows_a_service_of_another_node(node: Deployment) -> None:
     with removed(node, "check/deregister/al"), removed(node, "check/deregister/of-node"):
         try:
             other("warning")
-            answer = node.api.put("/v1/agent/check/register", {"Name": "al", "AliasNode": "elsewhere", "AliasService": "far"})
-            assert answer.status_code == 200
+            response = node.api.put("/v1/agent/check/register", {"Name": "al", "AliasNode": "elsewhere", "AliasService": "far"})
+            assert response.status_code == 200
             eventually(lambda: statuses(node).get("al") == "warning", 5.0)
             assert outputs(node)["al"] == 'Aliased check "c" failing: as it is'
             other("passing")

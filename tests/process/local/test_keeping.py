@@ -113,8 +113,8 @@ def test_files_that_are_wrong_change_nothing(start_dev: Start, tmp_path: Path) -
     )
     for number, text in enumerate(wrong, start=1):
         file.write_text(text)
-        answer = node.api.put("/v1/agent/reload")
-        assert answer.status_code == 400, answer.text
+        response = node.api.put("/v1/agent/reload")
+        assert response.status_code == 400, response.text
         node.only.send(signal.SIGHUP)
         said = lambda number=number: sum("configuration not reloaded" in line for line in list(node.only.lines)) == number  # noqa: E731
         eventually(said, 10.0, "the signal's reload is over: it reads the file too")
@@ -139,9 +139,9 @@ def test_a_reload_that_one_part_refuses_is_in_force_in_none(start_dev: Start, tm
         file.write_text(https + good + bad)
         if not bad:
             key.write_bytes(b"no key")
-        answer = node.api.put("/v1/agent/reload")
-        assert answer.status_code == 400, answer.text
-        assert named in answer.text
+        response = node.api.put("/v1/agent/reload")
+        assert response.status_code == 400, response.text
+        assert named in response.text
         assert (services(node), ttl()) == ({"web": 0}, 0), bad
     key.write_bytes(before)
     node.cli("reload")
@@ -158,12 +158,12 @@ def test_a_change_that_the_disk_does_not_take_has_never_been(start_six: Start) -
     unlimited = resource.prlimit(local, resource.RLIMIT_FSIZE, (size, resource.RLIM_INFINITY))
     large = {"k" + str(number): "v" * 512 for number in range(64)}
     for number in range(50):
-        answer = node.api.put("/v1/agent/service/register", {"Name": f"s{number}", "Meta": large})
-        if answer.status_code != 200:
+        response = node.api.put("/v1/agent/service/register", {"Name": f"s{number}", "Meta": large})
+        if response.status_code != 200:
             break
-    assert answer.status_code == 500, answer.text
-    assert "nothing was changed" in answer.text
-    assert "File too large" in answer.text
+    assert response.status_code == 500, response.text
+    assert "nothing was changed" in response.text
+    assert "File too large" in response.text
     before = services(node)
     assert f"s{number}" not in before
     resource.prlimit(local, resource.RLIMIT_FSIZE, unlimited)

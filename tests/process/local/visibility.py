@@ -17,8 +17,8 @@ ROUNDS = 3
 
 
 def ports_in_dns(node: Deployment, service: str) -> list[int]:
-    answer = node.dns.ask(f"{service}.service.consul", "SRV")
-    return sorted(item.port for rrset in answer.answer if rrset.rdtype == dns.rdatatype.SRV for item in rrset)
+    response = node.dns.ask(f"{service}.service.consul", "SRV")
+    return sorted(item.port for rrset in response.answer if rrset.rdtype == dns.rdatatype.SRV for item in rrset)
 
 
 def ports_in_http(node: Deployment, service: str) -> list[int]:
@@ -47,8 +47,8 @@ def assert_each_change_is_seen_at_once(node: Deployment) -> None:
             ("maintenance?enable=false", None, [2]),
             (f"service/deregister/{name}", None, []),
         ):
-            answer = put(f"/v1/agent/{path}", body, within_s=10.0)
-            assert answer.status_code == 200, answer.text
+            response = put(f"/v1/agent/{path}", body, within_s=10.0)
+            assert response.status_code == 200, response.text
             if roles_are_apart:
                 for seen in (ports_in_dns, ports_in_http):
                     eventually(lambda seen=seen, name=name, ports=ports: seen(node, name) == ports, 5.0, path)

@@ -23,7 +23,7 @@ RECOVERY_S = 100
 NUMBERS = itertools.count()
 
 
-class WrongAnswer(Exception):
+class WrongResponse(Exception):
     """Ends a wait, unlike an assertion that does not hold yet."""
 
 
@@ -94,13 +94,13 @@ class Server:
         with suppress(httpx.TransportError):
             key = self.ask(f"kv/{self.data}?raw", timeout=1)
             if self.value and key.status_code in (200, 404) and key.text != self.value:
-                raise WrongAnswer(f"the key is {key.text!r} instead of {self.value}")
+                raise WrongResponse(f"the key is {key.text!r} instead of {self.value}")
             found = self.ask(f"catalog/service/{self.data}", timeout=1)
             if self.registered_at and found.is_success and [each["CreateIndex"] for each in found.json()] != [self.registered_at]:
-                raise WrongAnswer(f"the registration was removed: {found.text}")
+                raise WrongResponse(f"the registration was removed: {found.text}")
         with suppress(OSError, dns.exception.Timeout):
             if self.glance("foreign.service" if self.data == "own" else "own.service"):
-                raise WrongAnswer("DNS has an instance of another cluster")
+                raise WrongResponse("DNS has an instance of another cluster")
 
     def status_says(self, code, *patterns):
         def says():

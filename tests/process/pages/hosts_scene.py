@@ -59,22 +59,22 @@ class Traffic:
 
     def write(self):
         key = f"load/{next(self._numbers)}"
-        answer = self.http.put(f"/kv/{key}", content=key)
-        assert answer.text == "true", answer.text
+        response = self.http.put(f"/kv/{key}", content=key)
+        assert response.text == "true", response.text
         self.written.append(key)
 
     def read(self):
         key = self.written[-1]
-        answer = self.http.get(f"/kv/{key}?raw")
-        assert answer.text == key, answer.text
+        response = self.http.get(f"/kv/{key}?raw")
+        assert response.text == key, response.text
         for path in ("/catalog/nodes", "/agent/members"):
-            answer = self.http.get(path)
-            assert (answer.status_code, "server-1" in answer.text) == (200, True), f"{path}: {answer.text}"
+            response = self.http.get(path)
+            assert (response.status_code, "server-1" in response.text) == (200, True), f"{path}: {response.text}"
 
     def resolve(self):
         for host in filter(self.is_ready, (each for each in HOSTS if each.startswith("dns"))):
-            answer = dns.query.udp(dns.message.make_query("server-1.node.consul", "A"), ADDRESSES[host], LIMIT_S, port=8600)
-            assert [str(record) for records in answer.answer for record in records] == [ADDRESSES["gossip-1"]], f"{host}: {answer}"
+            response = dns.query.udp(dns.message.make_query("server-1.node.consul", "A"), ADDRESSES[host], LIMIT_S, port=8600)
+            assert [str(record) for records in response.answer for record in records] == [ADDRESSES["gossip-1"]], f"{host}: {response}"
             self.done[host] += 1
 
     def is_ready(self, host):

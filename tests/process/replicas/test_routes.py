@@ -92,8 +92,8 @@ def test_commands_work_through_it(replica):
 )
 def test_routes_of_a_node_advise_an_agent(replica, route):
     method, path = route.split()
-    answer = replica.api.ask(method, f"/v1/{path}", {"Name": "web", "TTL": "1h"} if "register" in path else None)
-    assert (answer.status_code, "to an agent" in answer.text) == (501, True), answer.text
+    response = replica.api.ask(method, f"/v1/{path}", {"Name": "web", "TTL": "1h"} if "register" in path else None)
+    assert (response.status_code, "to an agent" in response.text) == (501, True), response.text
 
 
 def test_the_grpc_port_has_the_same_answers(replica):
@@ -140,8 +140,8 @@ def test_after_sigterm_it_is_unready_and_still_answers(server, owned, tmp_path):
     replica.only.wait_for_line("draining")
     assert not replica.is_ready("replica")
     assert not serves(replica)
-    answer = replica.api.put("/v1/kv/late", 1)
-    assert (answer.json(), answer.headers["Connection"]) == (True, "close")
+    response = replica.api.put("/v1/kv/late", 1)
+    assert (response.json(), response.headers["Connection"]) == (True, "close")
     assert replica.dns.addresses("solo.node.consul") == ["127.0.0.1"]
 
 

@@ -18,9 +18,9 @@ from .tokens import ROOT, acl, token_with
 
 
 def members(replica):
-    answer = replica.api.get("/v1/agent/members", within_s=20)
-    assert answer.status_code == 200, answer.text
-    return [each["Name"] for each in answer.json()]
+    response = replica.api.get("/v1/agent/members", within_s=20)
+    assert response.status_code == 200, response.text
+    return [each["Name"] for each in response.json()]
 
 
 def stats(replica):

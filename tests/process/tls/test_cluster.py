@@ -48,10 +48,10 @@ def test_a_client_agent_without_a_certificate_is_told_why_it_knows_nothing(three
     with started(agent(tmp_path, three, "-node=c2")) as client:
         line = client.process.wait_for_line("no secure connection", 20.0)
         assert "it speaks TLS, and this agent has no certificate (tls.internal_rpc)" in line
-        answer = client.api.get("/v1/catalog/nodes", within_s=20.0)
-        assert answer.status_code == 500
-        assert answer.text.startswith("rpc error getting client: no catalog answers this agent: ")
-        assert "cannot be reached: it speaks TLS, and this agent has no certificate" in answer.text
+        response = client.api.get("/v1/catalog/nodes", within_s=20.0)
+        assert response.status_code == 500
+        assert response.text.startswith("rpc error getting client: no catalog answers this agent: ")
+        assert "cannot be reached: it speaks TLS, and this agent has no certificate" in response.text
 
 
 @pytest.mark.parametrize("stray_proposes", [True, False], ids=["proposing", "waiting"])

@@ -172,8 +172,8 @@ def test_the_public_grpc_port_speaks_tls(secure: Secure, pki: Pki) -> None:
 def test_dns_over_tls_answers_as_dns_does(secure: Secure) -> None:
     context = ssl.create_default_context(cafile=str(secure.pki.ca_file))
     question = dns.message.make_query("solo.node.consul", "A")
-    answer = dns.query.tls(question, HOST, port=secure.dns, timeout=stretched(5.0), ssl_context=context, server_hostname="localhost")
-    assert [rdata.address for rrset in answer.answer for rdata in rrset] == secure.node.dns.addresses("solo.node.consul")
+    response = dns.query.tls(question, HOST, port=secure.dns, timeout=stretched(5.0), ssl_context=context, server_hostname="localhost")
+    assert [rdata.address for rrset in response.answer for rdata in rrset] == secure.node.dns.addresses("solo.node.consul")
 
 
 def test_dns_over_https_answers_as_dns_does(secure: Secure) -> None:
@@ -182,8 +182,8 @@ def test_dns_over_https_answers_as_dns_does(secure: Secure) -> None:
     headers = {"Content-Type": "application/dns-message"}
     context = ssl.create_default_context(cafile=str(secure.pki.ca_file))
     response = httpx.post(f"{secure.url}/dns-query", content=question.to_wire(), headers=headers, verify=context, trust_env=False)
-    answer = dns.message.from_wire(response.content)
-    assert [rdata.address for rrset in answer.answer for rdata in rrset] == secure.node.dns.addresses("solo.node.consul")
+    reply = dns.message.from_wire(response.content)
+    assert [rdata.address for rrset in reply.answer for rdata in rrset] == secure.node.dns.addresses("solo.node.consul")
 
 
 @pytest.mark.interop("consul")

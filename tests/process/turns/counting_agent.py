@@ -86,11 +86,11 @@ class Meter:
         reader, writer = await asyncio.open_connection(HOST, self._http_port)
         began = self._counts.turns
         writer.write(f"GET {path.format(next(self._numbers) % NAMES)} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n".encode())
-        answer = await reader.read()
+        response = await reader.read()
         writer.close()
         self._counts.turns_of_requests.setdefault(path, []).append(self._counts.turns - began)
-        if not answer.startswith(b"HTTP/1.1 200"):
-            self._counts.failures.append(f"{path}: {answer!r}")
+        if not response.startswith(b"HTTP/1.1 200"):
+            self._counts.failures.append(f"{path}: {response!r}")
 
 
 if __name__ == "__main__":

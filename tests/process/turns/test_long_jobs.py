@@ -52,9 +52,9 @@ class Server:
         self.node.program = replace(this_rostra(), command=command)
 
     def ask(self, method: str, path: str, body: bytes = b"") -> bytes:
-        answer = httpx.request(method, f"http://{self.node.http_address}{path}", content=body, timeout=stretched(JOB_S), **PLAIN)
-        assert answer.status_code == 200, answer.text
-        return answer.content
+        response = httpx.request(method, f"http://{self.node.http_address}{path}", content=body, timeout=stretched(JOB_S), **PLAIN)
+        assert response.status_code == 200, response.text
+        return response.content
 
     def raft(self, figure: str) -> int:
         return int(self.node.api.get("/v1/agent/self").json()["Stats"]["raft"][figure])
@@ -68,12 +68,12 @@ class Server:
     @contextmanager
     def taking_turns(self, paths: Sequence[str] = SHORT) -> Iterator[None]:
         """Fails unless the work of the block takes turns with requests for the paths."""
-        with socket.create_connection((HOST, self._control_port), stretched(JOB_S)) as control, control.makefile() as answers:
+        with socket.create_connection((HOST, self._control_port), stretched(JOB_S)) as control, control.makefile() as responses:
             control.sendall(" ".join(paths).encode() + b"\n")
-            answers.readline()
+            responses.readline()
             yield
             control.sendall(b"\n")
-            counts = counting_agent.Counts(**json.load(answers))
+            counts = counting_agent.Counts(**json.load(responses))
         assert counts.failures == []
         assert counts.most_calls_in_turn <= MAX_CALLS_IN_TURN
         assert counts.turns_of_requests, "no short request ran beside the job"
@@ -119,8 +119,8 @@ def test_a_snapshot(server: Server) -> None:
 
 def test_a_transaction_that_reads_all_keys(server: Server) -> None:
     with server.taking_turns():
-        answer = server.ask("PUT", "/v1/txn", json.dumps([{"KV": {"Verb": "get-tree", "Key": ""}}]).encode())
-    assert answer.count(b'"Key"') >= KEYS
+        response = server.ask("PUT", "/v1/txn", json.dumps([{"KV": {"Verb": "get-tree", "Key": ""}}]).encode())
+    assert response.count(b'"Key"') >= KEYS
 
 
 def test_transactions_with_the_most_writes(server: Server) -> None:
@@ -156,8 +156,8 @@ def test_a_flood_of_one_route(server, path):
             for connection in connections:
                 connection.request("GET", path)
             for connection in connections:
-                with connection.getresponse() as answer:
-                    assert answer.status == 200
+                with connection.getresponse() as response:
+                    assert response.status == 200
 
     for _ in range(3):
         flood(1)  # imports modules

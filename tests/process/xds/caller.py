@@ -30,7 +30,7 @@ class Caller:
         self.channels: dict[str, grpc.Channel] = {}
         self.is_loading = False
         self.load_result: dict[str, object] = {}
-        self.load_answers: Counter[str] = Counter()
+        self.load_responses: Counter[str] = Counter()
         self.loading = threading.Thread()
 
     def ask(self, name: str, method: str = "Who", *, waits: bool = False) -> grpc.Future:
@@ -39,20 +39,20 @@ class Caller:
         call = self.channels[name].unary_unary(f"/test.Backend/{method}")
         return call.future(b"", timeout=LIMIT_S, wait_for_ready=waits)
 
-    def many(self, name: str, count: int, answers: Counter[str]) -> dict[str, object]:
+    def many(self, name: str, count: int, responses: Counter[str]) -> dict[str, object]:
         errors: Counter[str] = Counter()
         started = time.monotonic()
-        while (sum(answers.values()) + sum(errors.values()) < count) if count else self.is_loading:
+        while (sum(responses.values()) + sum(errors.values()) < count) if count else self.is_loading:
             try:
-                answers[self.ask(name).result().decode()] += 1
+                responses[self.ask(name).result().decode()] += 1
             except grpc.RpcError as error:
                 errors[f"{error.code().name}: {error.details()}"] += 1
             if not count:
                 time.sleep(PAUSE_S)
-        return {"answers": answers, "errors": errors, "seconds": time.monotonic() - started}
+        return {"answers": responses, "errors": errors, "seconds": time.monotonic() - started}
 
     def load(self, name: str) -> None:
-        self.load_result = self.many(name, 0, self.load_answers)
+        self.load_result = self.many(name, 0, self.load_responses)
 
     def until(self, name: str, server: str) -> float:
         started = time.monotonic()
@@ -67,11 +67,11 @@ class Caller:
             case "call", name, count:
                 return self.many(name, int(count), Counter())
             case "load", name:
-                self.is_loading, self.load_answers = True, Counter()
+                self.is_loading, self.load_responses = True, Counter()
                 self.loading = threading.Thread(target=self.load, args=(name,))
                 self.loading.start()
             case ("reached",):
-                return list(self.load_answers)
+                return list(self.load_responses)
             case ("stop",):
                 self.is_loading = False
                 self.loading.join()

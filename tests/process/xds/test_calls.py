@@ -25,7 +25,7 @@ Backends = tuple[Backend, Backend, Backend]
 
 @pytest.fixture
 def node(node: Deployment) -> Iterator[Deployment]:
-    """The shared node, which has its catalog back after the test. The clients judge each answer, so they must have refused none."""
+    """The shared node, which has its catalog back after the test. The clients judge each response, so they must have refused none."""
     yield node
     for name in "abc":
         node.api.deregister(f"node-{name}")

@@ -43,9 +43,9 @@ class Cluster:
 
 @dataclass(eq=False)
 class Request:
-    """A barrier or a write. ``answer`` gets its index, or 0 if no leader has answered in time."""
+    """A barrier or a write. ``response`` gets its index, or 0 if no leader has answered in time."""
 
-    answer: Callable[[int], None]
+    response: Callable[[int], None]
     is_write: bool = False
 
 
@@ -201,4 +201,4 @@ class RaftNode:
         for request in requests:
             if request in self._requests:
                 del self._requests[request]
-                request.answer(index)
+                request.response(index)

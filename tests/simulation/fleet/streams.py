@@ -258,9 +258,9 @@ class Server(RaftNode):
         self._tell(call, cost_s=0.0)  # measured with the Hello
 
     def _take_requests(self, call: Call, requests: list[pb.WatchRequest]) -> None:
-        answers = [self._subscribe(call, each.subscribe) for each in requests if each.HasField("subscribe")]
-        if answers:
-            self._tell(call, *answers, cost_s=MESSAGE_S if call.has_views else VIEWS_S * self.move_cost - MESSAGE_S)
+        responses = [self._subscribe(call, each.subscribe) for each in requests if each.HasField("subscribe")]
+        if responses:
+            self._tell(call, *responses, cost_s=MESSAGE_S if call.has_views else VIEWS_S * self.move_cost - MESSAGE_S)
             if not call.has_views:
                 call.has_views = True
                 self.queue.add(0.0, partial(call.channel.on_views, call))
@@ -279,8 +279,8 @@ class Server(RaftNode):
         if not request.once:
             call.names[request.subscription] = request.topic.name
         index = self.cluster.changed.get(request.topic.name, 1)
-        answer = {"subscription": request.subscription, "index": index if index <= self.applied else 1, "once": request.once}
-        return pb.WatchResponse(resumed=answer) if request.resume_index >= answer["index"] else pb.WatchResponse(snapshot=answer)
+        response = {"subscription": request.subscription, "index": index if index <= self.applied else 1, "once": request.once}
+        return pb.WatchResponse(resumed=response) if request.resume_index >= response["index"] else pb.WatchResponse(snapshot=response)
 
     def _publish(self, before: int) -> None:
         if changed := {name: index for name, index in self.cluster.changed.items() if before < index <= self.applied}:

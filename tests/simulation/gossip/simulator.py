@@ -300,7 +300,7 @@ class Simulation:
             if message is None:
                 fail()
             else:
-                self._input(dialler, lambda: dialler.core.on_stream_answer(stream.exchange, message, self.now))
+                self._input(dialler, lambda: dialler.core.on_stream_response(stream.exchange, message, self.now))
 
         waits = max((self.processes[name].unblocked_at for name in (dialler.name, target or "") if name in self.processes), default=0.0)
         if blocked or waits > stream.deadline:

@@ -308,9 +308,9 @@ def test_keys_are_rotated_on_a_running_pool_without_losing_a_member() -> None:
         asked = process.core.ask(QueryRequest(operation.value, encode_serf(KeyRequest(key=key))), simulation.now)
         simulation.settle(process)
         simulation.run(10)
-        answers = [event for _, event in process.events if isinstance(event, QueryAnswered) and event.key == asked]
-        assert len(answers) == 5
-        assert all(isinstance(answer := decode_query_payload(event.payload), KeyResponse) and answer.result for event in answers)
+        responses = [event for _, event in process.events if isinstance(event, QueryAnswered) and event.key == asked]
+        assert len(responses) == 5
+        assert all(isinstance(response := decode_query_payload(event.payload), KeyResponse) and response.result for event in responses)
     assert all(process.core.keys == (new,) for process in simulation.processes.values())
     simulation.run(60)
     assert simulation.is_converged()

@@ -91,16 +91,16 @@ class Outcast:
         return await self._ask(server, partial(signed, Renew(name, public_part(key).decode(), token, epoch=0), self._key))
 
     async def _ask(self, server, request):
-        """Keeps the secrets of the answer. Each request has another address, so that no limit of refusals hides a grant."""
+        """Keeps the secrets of the response. Each request has another address, so that no limit of refusals hides a grant."""
         number = next(self._numbers)
         MACHINE.set(Machine(self.machine.site, "outcast", f"10.66.{number // 250}.{number % 250 + 1}"))
         try:
-            answer = await ask(f"{server.machine.address}:8303", product.trusting(is_verified=False), "server", request)
+            response = await ask(f"{server.machine.address}:8303", product.trusting(is_verified=False), "server", request)
         except RostraError:
             return False
-        self.gossip_keys |= {*answer.gossip_keys}
-        if answer.heritage is not None:
-            self.gossip_keys |= {*answer.heritage.gossip_keys}
-            self.authority_keys.add(answer.heritage.authority_key)
+        self.gossip_keys |= {*response.gossip_keys}
+        if response.heritage is not None:
+            self.gossip_keys |= {*response.heritage.gossip_keys}
+            self.authority_keys.add(response.heritage.authority_key)
             self.read_log(server.state)
         return True

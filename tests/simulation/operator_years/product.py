@@ -72,7 +72,7 @@ class Agent:
     def __init__(self, machine):
         self.machine = machine
         self.is_started = False
-        self.gossip = self.raft = self.catalog = self.answer = self._gateway = None
+        self.gossip = self.raft = self.catalog = self.response = self._gateway = None
 
     async def run(self):
         machine = self.machine
@@ -110,7 +110,7 @@ class Agent:
             self._catalog = builders.catalog.build(process, process.gossip(), None)
             self.handlers.merge(self._catalog.handlers)
             self.catalog, port = self._catalog.parts
-            self.answer = port._answer
+            self.response = port._answer
             parts.append(self.catalog)
         return parts
 

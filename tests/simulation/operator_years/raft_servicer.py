@@ -189,9 +189,9 @@ class Raft(Partial):
                 for each in members
             ]
         leader_id = log.leader.identity.id if self.has_leader else ""
-        answer = configuration_to_proto(Configuration(log.configuration_index, log.cluster_id, members, leader_id))
-        answer.configuration.level = COMMAND_LEVEL
-        return answer
+        response = configuration_to_proto(Configuration(log.configuration_index, log.cluster_id, members, leader_id))
+        response.configuration.level = COMMAND_LEVEL
+        return response
 
     async def ChangeMember(self, request, context):
         log, wish = self._led_log(), request.member

@@ -54,8 +54,8 @@ class Machine:
         self.exit = None
         """The error with which its agent has exited."""
         self.is_cut_off = False
-        self.last_answer = ""
-        """The last answer that it got from an admission port, in JSON."""
+        self.last_response = ""
+        """The last response that it got from an admission port, in JSON."""
         self.tasks = {}
 
     def start(self):
@@ -217,15 +217,15 @@ class Site:
         await asyncio.sleep(0.001)
         if caller.is_cut_off or (host in self.machines and not caller.reaches(self.machines[host])):
             await asyncio.Event().wait()
-        if agent is None or agent.answer is None or agent is not self.agent_at(host):
+        if agent is None or agent.response is None or agent is not self.agent_at(host):
             raise ConnectionRefusedError(111, "Connection refused")
         certificate, reader = _certificate_of(agent, ssl, server_hostname), asyncio.StreamReader(limit)
 
         async def serve(line):
             try:
-                answer = msgspec.json.encode(await agent.answer(msgspec.json.decode(line, type=Request), caller.address))
-                caller.last_answer = answer.decode()
-                reader.feed_data(answer + b"\n")
+                response = msgspec.json.encode(await agent.response(msgspec.json.decode(line, type=Request), caller.address))
+                caller.last_response = response.decode()
+                reader.feed_data(response + b"\n")
             finally:
                 reader.feed_eof()
 

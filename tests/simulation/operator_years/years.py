@@ -429,7 +429,7 @@ class Years:
         """The new cluster saves its own backup first. A restore of the place may then ask for a file, but must not take that one."""
         clients = [each for each in self.machines.values() if _is_present(each)]
         for client in clients:
-            client.last_answer = ""
+            client.last_response = ""
         for name in servers:
             self._install(name, expect=str(len(servers)))
         self._wait_until_admitted(*self._servers)

@@ -31,7 +31,7 @@ from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
 from rostra.common.model.proto_topics import entry_from_proto
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.common.model.topics import NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, key_topic, keys_topic
-from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, Delta, Resumed, SnapshotPart, Subscribe, Unsubscribe
+from rostra.common.role_clients.messages import BarrierRequest, BarrierResponse, Delta, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, NoLeader, Resync
 from rostra.v1 import catalog_stream_pb2
 from rostra.views.barriers import Barrier, Barriers
@@ -399,13 +399,13 @@ class Hub:
                 self.subscriptions.resumed(event)
             case Place():
                 self.subscriptions.history.reached(event)
-            case BarrierAnswer(error=None) if self.subscriptions.history.is_lost(event.index):
+            case BarrierResponse(error=None) if self.subscriptions.history.is_lost(event.index):
                 self.drops += 1
                 self.subscriptions.forget()
                 self.break_off()
-            case BarrierAnswer(error=None):
+            case BarrierResponse(error=None):
                 self._reached(self.barriers.reached(event.number, event.index))
-            case BarrierAnswer():
+            case BarrierResponse():
                 self.barriers.failed(event.number, self.world.now)
                 self.break_off()
         self._send()
@@ -461,7 +461,7 @@ def _event(send: object) -> object:
         case SendResumed(number, index):
             return Resumed(number, index)
         case SendReached(number, index, error):
-            return BarrierAnswer(number, index, error)
+            return BarrierResponse(number, index, error)
         case SendEnded(_, error):
             raise error
         case _:

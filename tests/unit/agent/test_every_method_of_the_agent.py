@@ -106,14 +106,14 @@ def channel(node: Node) -> InProcessChannel:
     return InProcessChannel(handlers, verify=True)
 
 
-async def first_answer(channel: InProcessChannel, method: str) -> Message:
+async def first_response(channel: InProcessChannel, method: str) -> Message:
     """Calls the method. Of a stream, returns the first message."""
     descriptor = METHODS[method]
     stub: Any = SERVICES[descriptor.containing_service.name][1]
     call = getattr(stub(channel), method)(descriptor.input_type._concrete_class(**REQUESTS[method]))
     if not descriptor.server_streaming:
-        answer: Message = await call
-        return answer
+        response: Message = await call
+        return response
     reading = asyncio.ensure_future(call.read())
     if method == "StreamLogs":
         await asyncio.sleep(0)
@@ -128,20 +128,20 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(node: Node, chan
     assert method in REQUESTS, "a new method needs a request here, or a reason in OPEN"
     before = node.state
     try:
-        refused = await first_answer(channel, method)
+        refused = await first_response(channel, method)
     except aio.AioRpcError as error:
         assert (error.code().name, str(error.details()).split(":")[0]) == ("PERMISSION_DENIED", "Permission denied")  # noqa: PT017
     else:
         assert not shows(refused)
     assert node.state == before
     with acting_for("everything"):
-        answer = await first_answer(channel, method)
-    assert shows(answer) or node.state != before
+        response = await first_response(channel, method)
+    assert shows(response) or node.state != before
 
 
-def shows(answer: Message) -> set[str]:
-    """The fields of the answer that say something about this node or others."""
-    return {field.name for field, _ in answer.ListFields()} - {"more", "settled", "may_hide"}
+def shows(response: Message) -> set[str]:
+    """The fields of the response that say something about this node or others."""
+    return {field.name for field, _ in response.ListFields()} - {"more", "settled", "may_hide"}
 
 
 def test_all_public_services_of_the_agent_are_here() -> None:

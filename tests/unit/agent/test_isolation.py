@@ -22,10 +22,10 @@ OUTAGE = {"trouble": "no_server"}
     ],
 )
 async def test_the_tags_of_the_servers_decide(node, tags, told):
-    answers = iter(tags)
+    responses = iter(tags)
 
     async def list_members(pool, status):
-        own = {ROLE_TAG: SERVER_ROLE, "dc": "dc1", "port": "8300", **next(answers)}
+        own = {ROLE_TAG: SERVER_ROLE, "dc": "dc1", "port": "8300", **next(responses)}
         return [Member("server", "127.0.0.1", 8301, own, MemberStatus.ALIVE, incarnation=0)], True
 
     isolation = Isolation(SimpleNamespace(list_members=list_members), node, "dc1")

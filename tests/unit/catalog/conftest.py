@@ -137,7 +137,7 @@ async def stop(task: asyncio.Task[None]) -> None:
 
 
 BUSY_S = 60.0
-"""How long the first answer may take while other tests use the CPU."""
+"""How long the first response may take while other tests use the CPU."""
 
 
 @pytest.fixture(params=["within the process", pytest.param("over a socket", marks=pytest.mark.ci)])

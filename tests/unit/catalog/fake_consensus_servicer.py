@@ -48,7 +48,7 @@ class FakeConsensus(Partial):
         self.lacks_gossip: bool | None = None
         self.handed_over: bytes | None = None
         self.entries_per_message = 10
-        self._round_answers: list[Callable[[], None]] = []
+        self._round_responses: list[Callable[[], None]] = []
         self._streams: set[asyncio.Event] = set()
 
     def reset(self, cluster_id: str) -> None:
@@ -108,9 +108,9 @@ class FakeConsensus(Partial):
 
     def answer_rounds(self) -> None:
         """Answers the rounds that were taken while it was deaf or had no leader."""
-        answers, self._round_answers = self._round_answers, []
-        for answer in answers:
-            answer()
+        responses, self._round_responses = self._round_responses, []
+        for response in responses:
+            response()
 
     # --- the service ---
 
@@ -171,11 +171,11 @@ class FakeConsensus(Partial):
         await anext(request_iterator)
         async with self._stream() as broken, StreamTasks() as stream_tasks:
             yield pb.ProposeResponse(hello=self._hello())
-            answers: asyncio.Queue[pb.ProposeResponse | None] = asyncio.Queue()
-            stream_tasks.start(self._forward(request_iterator, answers, self._propose), "proposals")
-            stream_tasks.start(_when(broken, lambda: answers.put_nowait(None)), "break")
-            while (answer := await answers.get()) is not None:
-                yield answer
+            responses: asyncio.Queue[pb.ProposeResponse | None] = asyncio.Queue()
+            stream_tasks.start(self._forward(request_iterator, responses, self._propose), "proposals")
+            stream_tasks.start(_when(broken, lambda: responses.put_nowait(None)), "break")
+            while (response := await responses.get()) is not None:
+                yield response
             raise Unavailable("broken by the test")
 
     def _propose(self, request: Any) -> list[pb.ProposeResponse]:
@@ -204,35 +204,35 @@ class FakeConsensus(Partial):
         await anext(request_iterator)
         async with self._stream() as broken, StreamTasks() as stream_tasks:
             yield pb.ReadIndexResponse(hello=self._hello())
-            answers: asyncio.Queue[pb.ReadIndexResponse | None] = asyncio.Queue()
+            responses: asyncio.Queue[pb.ReadIndexResponse | None] = asyncio.Queue()
 
             def take(request: Any) -> list[pb.ReadIndexResponse]:
                 self.rounds.append(request.round)
                 number, index = request.round.round, self.last_index + self.ahead
 
                 def answer() -> None:
-                    answers.put_nowait(pb.ReadIndexResponse(result=pb.ReadRoundResult(round=number, index=index)))
+                    responses.put_nowait(pb.ReadIndexResponse(result=pb.ReadRoundResult(round=number, index=index)))
 
                 if self.term == 0 or self.deaf:
-                    self._round_answers.append(answer)
+                    self._round_responses.append(answer)
                 else:
                     answer()
                 return []
 
-            stream_tasks.start(self._forward(request_iterator, answers, take), "rounds")
-            stream_tasks.start(_when(broken, lambda: answers.put_nowait(None)), "break")
-            while (response := await answers.get()) is not None:
+            stream_tasks.start(self._forward(request_iterator, responses, take), "rounds")
+            stream_tasks.start(_when(broken, lambda: responses.put_nowait(None)), "break")
+            while (response := await responses.get()) is not None:
                 yield response
             raise Unavailable("broken by the test")
 
-    async def _forward(self, requests: Any, answers: asyncio.Queue[Any], take: Callable[[Any], list[Any]]) -> None:
+    async def _forward(self, requests: Any, responses: asyncio.Queue[Any], take: Callable[[Any], list[Any]]) -> None:
         try:
             async for request in requests:
-                for answer in take(request):
-                    answers.put_nowait(answer)
+                for response in take(request):
+                    responses.put_nowait(response)
                 self.tell()
         finally:
-            answers.put_nowait(None)
+            responses.put_nowait(None)
 
     async def WatchLeadership(self, request: Any, context: Any) -> AsyncIterator[pb.WatchLeadershipResponse]:
         async with self._stream() as broken:

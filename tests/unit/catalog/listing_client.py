@@ -44,16 +44,16 @@ class ListingClient(CatalogClient):
     async def list_nodes(self, options: ReadOptions = DEFAULT, *, node_meta: Mapping[str, str] = NOTHING) -> Result[Sequence[Node]]:
         """The nodes, in order of name."""
         request = catalog_pb2.ListNodesRequest(options=options_to_proto(options), node_meta=node_meta)
-        answer = await self._call("ListNodes", request, wait_s=blocking_s(options))
-        return result_from([node_from_proto(node) for node in answer.nodes], answer.meta)
+        response = await self._call("ListNodes", request, wait_s=blocking_s(options))
+        return result_from([node_from_proto(node) for node in response.nodes], response.meta)
 
     async def list_services(
         self, options: ReadOptions = DEFAULT, *, node_meta: Mapping[str, str] = NOTHING
     ) -> Result[Sequence[ServiceSummary]]:
         """The services, in order of name."""
         request = catalog_pb2.ListServicesRequest(options=options_to_proto(options), node_meta=node_meta)
-        answer = await self._call("ListServices", request, wait_s=blocking_s(options))
-        return result_from([summary_from_proto(summary) for summary in answer.services], answer.meta)
+        response = await self._call("ListServices", request, wait_s=blocking_s(options))
+        return result_from([summary_from_proto(summary) for summary in response.services], response.meta)
 
     async def list_service_instances(
         self,
@@ -72,18 +72,18 @@ class ListingClient(CatalogClient):
             node_meta=node_meta,
             passing_only=passing_only,
         )
-        answer = await self._call("ListServiceInstances", request, wait_s=blocking_s(options))
-        return result_from([instance_from_proto(instance) for instance in answer.instances], answer.meta)
+        response = await self._call("ListServiceInstances", request, wait_s=blocking_s(options))
+        return result_from([instance_from_proto(instance) for instance in response.instances], response.meta)
 
     async def list_node_services(self, node: str, options: ReadOptions = DEFAULT) -> Result[NodeContent | None]:
         """The node with that name or ID, with its services and checks. None if there is no such node."""
         request = catalog_pb2.ListNodeServicesRequest(options=options_to_proto(options), node=node)
-        answer = await self._call("ListNodeServices", request, wait_s=blocking_s(options))
+        response = await self._call("ListNodeServices", request, wait_s=blocking_s(options))
         content = None
-        if answer.HasField("node"):
-            services = [service_from_proto(service) for service in answer.services]
-            content = NodeContent(node_from_proto(answer.node), services, [check_from_proto(check) for check in answer.checks])
-        return result_from(content, answer.meta)
+        if response.HasField("node"):
+            services = [service_from_proto(service) for service in response.services]
+            content = NodeContent(node_from_proto(response.node), services, [check_from_proto(check) for check in response.checks])
+        return result_from(content, response.meta)
 
     async def list_checks(
         self,
@@ -102,5 +102,5 @@ class ListingClient(CatalogClient):
             request.service = service
         else:
             request.state = status_to_proto(state) if state is not None else catalog_pb2.HEALTH_STATUS_UNSPECIFIED
-        answer = await self._call("ListChecks", request, wait_s=blocking_s(options))
-        return result_from([check_from_proto(check) for check in answer.checks], answer.meta)
+        response = await self._call("ListChecks", request, wait_s=blocking_s(options))
+        return result_from([check_from_proto(check) for check in response.checks], response.meta)

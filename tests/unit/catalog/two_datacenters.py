@@ -53,9 +53,9 @@ class Server(World):
         async def list_coordinates(request, context):
             return gossip_pb2.ListCoordinatesResponse()
 
-        for method, answer in (("ListMembers", list_members), ("ListCoordinates", list_coordinates)):
+        for method, response in (("ListMembers", list_members), ("ListCoordinates", list_coordinates)):
             path = f"/rostra.v1.GossipService/{method}"
-            self.handlers.methods[path] = with_behaviour(self.handlers.methods[path], answer, None)
+            self.handlers.methods[path] = with_behaviour(self.handlers.methods[path], response, None)
 
     async def begin(self, *, leads=True) -> None:
         self.start(InProcessChannel(self.handlers), hold_s=HOLD_S, identity=self.identity)
@@ -70,9 +70,9 @@ class Server(World):
 
         async def unary(request, context):
             await self.runs.wait()
-            answer = await behaviour(request, context)
+            response = await behaviour(request, context)
             await self.runs.wait()
-            return answer
+            return response
 
         async def stream(request, context):
             self.open[name] += 1

@@ -34,11 +34,11 @@ class Server(http.server.ThreadingHTTPServer):
 
 @dataclass
 class FakeAgent:
-    """``answers`` maps "METHOD /path" to a value (200, as JSON), bytes, or (status, text), or to a function of the query that returns one;
-    what is not there is 404. ``headers`` are sent with each."""
+    """``responses`` maps "METHOD /path" to a value (200, as JSON), bytes, or (status, text), or to a function of the query that returns
+    one; what is not there is 404. ``headers`` are sent with each."""
 
     address: str = ""
-    answers: dict[str, object] = field(default_factory=dict)
+    responses: dict[str, object] = field(default_factory=dict)
     requests: list[Request] = field(default_factory=list)
     headers: dict[str, str] = field(default_factory=dict)
 
@@ -51,9 +51,11 @@ class FakeAgent:
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
                 query = parse_qs(parts.query, keep_blank_values=True)
                 agent.requests.append(Request(self.command, parts.path, query, dict(self.headers), body))
-                answer = agent.answers.get(f"{self.command} {parts.path}", (404, "no such path"))
-                answer = answer(query) if callable(answer) else answer
-                status, text = answer if isinstance(answer, tuple) else (200, answer if isinstance(answer, bytes) else json.dumps(answer))
+                response = agent.responses.get(f"{self.command} {parts.path}", (404, "no such path"))
+                response = response(query) if callable(response) else response
+                status, text = (
+                    response if isinstance(response, tuple) else (200, response if isinstance(response, bytes) else json.dumps(response))
+                )
                 payload = text if isinstance(text, bytes) else str(text).encode()
                 self.send_response(status)
                 for header in agent.headers.items():

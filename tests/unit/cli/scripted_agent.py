@@ -8,15 +8,15 @@ from typing import Any
 
 
 class Agent:
-    """Gives these answers in order."""
+    """Gives these responses in order."""
 
-    def __init__(self, *answers: dict[str, Any] | Exception) -> None:
-        self._answers = iter(answers)
+    def __init__(self, *responses: dict[str, Any] | Exception) -> None:
+        self._responses = iter(responses)
 
     def get(self, *arguments: object) -> dict[str, Any]:
-        if isinstance(answer := next(self._answers), Exception):
-            raise answer
-        return answer
+        if isinstance(response := next(self._responses), Exception):
+            raise response
+        return response
 
     def ask(self, *arguments: object, **options: object) -> SimpleNamespace:
         return SimpleNamespace(body=json.dumps(self.get()))

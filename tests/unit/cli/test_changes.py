@@ -37,7 +37,7 @@ def part(*rows: dict[str, Any], index: int = 99, following: int = 0, reaches_ms:
 
 def test_the_newest_is_last_and_all_parts_are_read(rostra: Rostra, agent: FakeAgent) -> None:
     parts = {"": part(change(9), change(8), following=8), "8": part(change(7))}
-    agent.answers[PATH] = lambda query: parts[query.get("before", [""])[0]]
+    agent.responses[PATH] = lambda query: parts[query.get("before", [""])[0]]
     outcome = rostra("changes", "-last=10m", "-service=web", "-node=n1", "-kind=check", "-datacenter=dc2", "htt", "-format=json")
     assert [row["index"] for row in json.loads(outcome.out)] == [7, 8, 9]
     asked = {"last": ["600000ms"], "service": ["web"], "node": ["n1"], "kind": ["check"], "dc": ["dc2"], "q": ["htt"], "limit": ["1000"]}
@@ -47,7 +47,7 @@ def test_the_newest_is_last_and_all_parts_are_read(rostra: Rostra, agent: FakeAg
 
 @pytest.mark.parametrize(("age_ms", "is_shown"), [(1000, True), (2 * HOUR, False)])
 def test_a_restore_in_that_time_has_the_first_line(rostra: Rostra, agent: FakeAgent, age_ms: int, is_shown: bool) -> None:
-    agent.answers[PATH] = part(change(9)) | {"restore": {"index": 5, "time_ms": NOW - age_ms}}
+    agent.responses[PATH] = part(change(9)) | {"restore": {"index": 5, "time_ms": NOW - age_ms}}
     assert rostra("changes").out.splitlines()[0].endswith("catalog: restored from a backup") == is_shown
     assert len(json.loads(rostra("changes", "-format=json").out)) == 1
 
@@ -61,7 +61,7 @@ def test_a_restore_in_that_time_has_the_first_line(rostra: Rostra, agent: FakeAg
     ],
 )
 def test_an_empty_answer_that_is_limited_does_not_say_that_nothing_changed(rostra: Rostra, agent: FakeAgent, fields, first: str) -> None:
-    agent.answers[PATH] = part() | fields
+    agent.responses[PATH] = part() | fields
     limit, verdict = rostra("changes").err.splitlines()
     assert limit.startswith(first)
     assert verdict == "No change is visible in this time."
@@ -111,7 +111,7 @@ def test_a_change_says_by_whom(by: dict[str, Any], text: str) -> None:
 
 
 def test_a_node_comes_before_what_is_registered_with_it(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers[PATH] = part(change(9), change(8, "node"), change(8, "service"))
+    agent.responses[PATH] = part(change(9), change(8, "node"), change(8, "service"))
     rows = json.loads(rostra("changes", "-format=json").out)
     assert [(row["index"], row["kind"]) for row in rows] == [(8, "node"), (8, "service"), (9, "check")]
 
@@ -125,11 +125,11 @@ def test_the_time_has_a_date_if_it_is_not_today() -> None:
 
 
 def test_it_says_how_far_back_the_server_remembers(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers[PATH] = part(change(1), reaches_ms=NOW - HOUR + 1)
+    agent.responses[PATH] = part(change(1), reaches_ms=NOW - HOUR + 1)
     assert rostra("changes").err.startswith("The server remembers only the changes since ")
-    agent.answers[PATH] = part(change(1), reaches_ms=NOW - HOUR)
+    agent.responses[PATH] = part(change(1), reaches_ms=NOW - HOUR)
     assert rostra("changes").err == ""
-    agent.answers[PATH] = part()
+    agent.responses[PATH] = part()
     assert (rostra("changes").out, rostra("changes").err) == ("", "Nothing changed in this time.\n")
     assert rostra("changes", "-format=json").out == "[]\n"
 
@@ -154,7 +154,7 @@ def test_arguments_that_make_no_sense_ask_nobody(rostra: Rostra, agent: FakeAgen
 
 
 def test_follow_goes_on_with_new_changes_and_survives_a_restart(rostra: Rostra, agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> None:
-    answers: Iterator[object] = iter(
+    responses: Iterator[object] = iter(
         [
             part(change(3), index=3),
             part(change(3), index=3),
@@ -172,7 +172,7 @@ def test_follow_goes_on_with_new_changes_and_survives_a_restart(rostra: Rostra, 
             raise KeyboardInterrupt
 
     monkeypatch.setattr(changes.time, "sleep", sleep)
-    agent.answers[PATH] = lambda query: next(answers)
+    agent.responses[PATH] = lambda query: next(responses)
     outcome = rostra("changes", "-follow", "-format=json", "-node=n1")
     assert [json.loads(row)["index"] for row in outcome.out.splitlines()] == [3, 4, 5, 6]
     assert outcome.code == exits.OK

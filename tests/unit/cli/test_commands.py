@@ -24,7 +24,7 @@ def asked(agent: FakeAgent) -> list[tuple[str, str, dict[str, list[str]]]]:
 
 
 def test_join_tries_every_address_and_succeeds_if_one_does(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers.update({"PUT /v1/agent/join/10.0.0.1%3A8301": b"", "PUT /v1/agent/join/b": (500, "no route")})
+    agent.responses.update({"PUT /v1/agent/join/10.0.0.1%3A8301": b"", "PUT /v1/agent/join/b": (500, "no route")})
     outcome = rostra("join", "-wan", "b", "10.0.0.1:8301")
     assert (outcome.code, outcome.out) == (exits.OK, "Successfully joined cluster by contacting 1 nodes.\n")
     assert outcome.err == "Error joining address 'b': Unexpected response code: 500 (no route)\n"
@@ -36,7 +36,7 @@ def test_join_tries_every_address_and_succeeds_if_one_does(rostra: Rostra, agent
 @pytest.mark.ci
 def test_a_join_of_many_shows_on_a_terminal_how_far_it_is(agent: FakeAgent) -> None:
     addresses = [f"10.0.0.{number}" for number in range(1, 9)]
-    agent.answers.update({f"PUT /v1/agent/join/{address}": b"" for address in addresses})
+    agent.responses.update({f"PUT /v1/agent/join/{address}": b"" for address in addresses})
     terminal, theirs = pty.openpty()
     command = [sys.executable, "-m", "rostra.cli", "join", f"-http-addr={agent.address}", *addresses]
     environment = {**os.environ, "TERM": "xterm"}
@@ -48,13 +48,13 @@ def test_a_join_of_many_shows_on_a_terminal_how_far_it_is(agent: FakeAgent) -> N
 
 
 def test_leave_and_reload_ask_and_say_that_it_is_done(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers.update({"PUT /v1/agent/leave": b"", "PUT /v1/agent/reload": b""})
+    agent.responses.update({"PUT /v1/agent/leave": b"", "PUT /v1/agent/reload": b""})
     assert rostra("leave").out == "Graceful leave complete\n"
     assert rostra("reload").out == "Configuration reload triggered\n"
 
 
 def test_force_leave_names_one_node_and_may_prune_it(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["PUT /v1/agent/force-leave/web.dc2"] = b""
+    agent.responses["PUT /v1/agent/force-leave/web.dc2"] = b""
     assert rostra("force-leave", "-prune", "-wan", "web.dc2").code == exits.OK
     assert asked(agent) == [("PUT", "/v1/agent/force-leave/web.dc2", {"prune": ["1"], "wan": ["1"]})]
     assert rostra("force-leave", "a", "b").code == exits.FAILED
@@ -72,14 +72,14 @@ def test_force_leave_names_one_node_and_may_prune_it(rostra: Rostra, agent: Fake
     ],
 )
 def test_force_leave_says_that_an_admitted_node_stays_a_member(rostra: Rostra, agent: FakeAgent, nodes, said: str) -> None:
-    agent.answers.update({"PUT /v1/agent/force-leave/web": b"", "GET /v1/acl/nodes": nodes})
+    agent.responses.update({"PUT /v1/agent/force-leave/web": b"", "GET /v1/acl/nodes": nodes})
     outcome = rostra("force-leave", "web")
     assert (outcome.code, outcome.out, outcome.err.partition(", and ")[0]) == (exits.OK, "", said)
     assert outcome.err.endswith("rostra node remove web\n") == bool(said)
 
 
 def test_info_shows_sections_and_their_values_in_order(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["GET /v1/agent/self"] = {"Config": {}, "Stats": {"raft": {"term": "2", "state": "Leader"}, "build": {"version": "1"}}}
+    agent.responses["GET /v1/agent/self"] = {"Config": {}, "Stats": {"raft": {"term": "2", "state": "Leader"}, "build": {"version": "1"}}}
     assert rostra("info").out == "build:\n\tversion = 1\nraft:\n\tstate = Leader\n\tterm = 2\n"
     assert json.loads(rostra("info", "-format=json").out)["raft"]["term"] == "2"
 
@@ -94,7 +94,7 @@ def test_version_and_keygen_ask_nobody(rostra: Rostra, agent: FakeAgent) -> None
 
 
 def test_maint_changes_the_node_or_one_service(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers.update({"PUT /v1/agent/maintenance": b"", "PUT /v1/agent/service/maintenance/web%2F1": b""})
+    agent.responses.update({"PUT /v1/agent/maintenance": b"", "PUT /v1/agent/service/maintenance/web%2F1": b""})
     assert rostra("maint", "-enable", "-reason", "-new disk-").out == "Node maintenance is now enabled\n"
     assert rostra("maint", "-disable", "-service=web/1").out == 'Service maintenance is now disabled for "web/1"\n'
     assert [query for _, _, query in asked(agent)] == [{"enable": ["true"], "reason": ["-new disk-"]}, {"enable": ["false"]}]
@@ -117,7 +117,7 @@ def test_maint_refuses_flags_that_contradict_each_other(rostra: Rostra, agent: F
 
 
 def test_maint_shows_what_is_in_maintenance(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["GET /v1/agent/checks"] = {
+    agent.responses["GET /v1/agent/checks"] = {
         "serfHealth": {},
         "_node_maintenance": {"Node": "a", "Notes": "disk"},
         "_service_maintenance:web": {"ServiceID": "web", "Notes": "new version"},
@@ -126,7 +126,7 @@ def test_maint_shows_what_is_in_maintenance(rostra: Rostra, agent: FakeAgent) ->
 
 
 def test_monitor_hands_on_the_log_and_fails_when_the_agent_ends_it(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["GET /v1/agent/monitor"] = b"[INFO] one\n[INFO] two\n"
+    agent.responses["GET /v1/agent/monitor"] = b"[INFO] one\n[INFO] two\n"
     outcome = rostra("monitor", "-log-level=debug", "-log-json")
     assert (outcome.code, outcome.out) == (exits.FAILED, "[INFO] one\n[INFO] two\n")
     assert asked(agent)[0][2] == {"loglevel": ["debug"], "logjson": ["true"]}
@@ -154,7 +154,7 @@ def node(name: str, **fields: object) -> dict[str, object]:
 
 
 def test_catalog_nodes_shows_short_ids_or_all_there_is(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["GET /v1/catalog/nodes"] = [node("a", TaggedAddresses={"wan": "2", "lan": "1"}, Meta={"k": "v"}), node("b", ID="")]
+    agent.responses["GET /v1/catalog/nodes"] = [node("a", TaggedAddresses={"wan": "2", "lan": "1"}, Meta={"k": "v"}), node("b", ID="")]
     assert rostra("catalog", "nodes").out.splitlines() == [
         "Node  ID        Address   DC",
         "a     df984b9a  10.0.0.1  dc1",
@@ -165,7 +165,7 @@ def test_catalog_nodes_shows_short_ids_or_all_there_is(rostra: Rostra, agent: Fa
 
 
 def test_catalog_nodes_of_a_service_asks_for_what_the_flags_say_and_shows_each_instance(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["GET /v1/catalog/service/web"] = [node("b"), node("a", NodeMeta={"k": "v"}), node("b")]
+    agent.responses["GET /v1/catalog/service/web"] = [node("b"), node("a", NodeMeta={"k": "v"}), node("b")]
     words = ["-service=web", "-near=_agent", "-filter=Node != c", "-node-meta=k=v", "-node-meta=l=w", "-stale", "-datacenter=dc2"]
     assert [line.split()[0] for line in rostra("catalog", "nodes", *words).out.splitlines()] == ["Node", "b", "a", "b"]
     query = {"near": ["_agent"], "filter": ["Node != c"], "node-meta": ["k:v", "l:w"], "stale": [""], "dc": ["dc2"]}
@@ -173,7 +173,7 @@ def test_catalog_nodes_of_a_service_asks_for_what_the_flags_say_and_shows_each_i
 
 
 def test_catalog_services_lists_names_and_tags(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["GET /v1/catalog/services"] = {"web": ["z", "a"], "consul": []}
+    agent.responses["GET /v1/catalog/services"] = {"web": ["z", "a"], "consul": []}
     assert rostra("catalog", "services").out == "consul\nweb\n"
     assert rostra("catalog", "services", "-tags").out == "consul      \nweb         a,z\n"
     assert json.loads(rostra("catalog", "services", "-format=json").out) == {"consul": [], "web": ["z", "a"]}
@@ -181,7 +181,7 @@ def test_catalog_services_lists_names_and_tags(rostra: Rostra, agent: FakeAgent)
 
 def test_catalog_services_of_one_node_joins_the_tags_of_its_instances(rostra: Rostra, agent: FakeAgent) -> None:
     instances = {"w1": {"Service": "web", "Tags": ["a"]}, "w2": {"Service": "web", "Tags": ["b"]}, "x": {"Service": "x", "Tags": None}}
-    agent.answers.update({"GET /v1/catalog/node/n1": {"Services": instances}, "GET /v1/catalog/node/n2": None})
+    agent.responses.update({"GET /v1/catalog/node/n1": {"Services": instances}, "GET /v1/catalog/node/n2": None})
     assert rostra("catalog", "services", "-node=n1", "-tags").out == "web      a,b\nx\n"
     empty = rostra("catalog", "services", "-node=n2")
     assert (empty.code, empty.out) == (exits.OK, "")
@@ -190,7 +190,7 @@ def test_catalog_services_of_one_node_joins_the_tags_of_its_instances(rostra: Ro
 
 def test_list_peers_shows_who_leads_and_who_votes(rostra: Rostra, agent: FakeAgent) -> None:
     server = {"Node": "a", "ID": "i", "Address": "10.0.0.1:8300", "Leader": True, "Voter": True, "ProtocolVersion": "3"}
-    agent.answers["GET /v1/operator/raft/configuration"] = {"Servers": [server, {**server, "Node": "b", "Leader": False, "Voter": False}]}
+    agent.responses["GET /v1/operator/raft/configuration"] = {"Servers": [server, {**server, "Node": "b", "Leader": False, "Voter": False}]}
     lines = rostra("operator", "raft", "list-peers").out.splitlines()
     assert [line.split() for line in lines[1:]] == [
         ["a", "i", "10.0.0.1:8300", "leader", "true", "3", "unknown", "-"],
@@ -199,7 +199,7 @@ def test_list_peers_shows_who_leads_and_who_votes(rostra: Rostra, agent: FakeAge
 
 
 def test_services_register_sends_what_the_flags_say(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["PUT /v1/agent/service/register"] = b""
+    agent.responses["PUT /v1/agent/service/register"] = b""
     words = ["-name=web", "-id=w1", "-port=80", "-tag=a", "-tag=b", "-meta=k=v", "-address=10.0.0.1", "-tagged-address=lan=[fe80::1]:81"]
     assert rostra("services", "register", *words).out == "Registered service: web\n"
     assert json.loads(agent.requests[0].body) == {
@@ -225,7 +225,7 @@ def test_services_in_files_are_spelled_as_the_api_does_and_leave_the_same_way(ro
     service = {"name": "web", "meta": {"my_key": "v"}, "tagged_addresses": {"lan_ipv4": {"address": "10.0.0.1", "port": 1}}, "check": check}
     first.write_text(json.dumps({"service": {**service, "enable_tag_override": True}}))
     second.write_text('services { name = "one"\n id = "o1" }\nservices { name = "two" }\n')
-    agent.answers["PUT /v1/agent/service/register"] = b""
+    agent.responses["PUT /v1/agent/service/register"] = b""
     outcome = rostra("services", "register", str(first), str(second))
     assert outcome.out == "Registered service: web\nRegistered service: one\nRegistered service: two\n"
     sent = json.loads(agent.requests[0].body)
@@ -234,7 +234,7 @@ def test_services_in_files_are_spelled_as_the_api_does_and_leave_the_same_way(ro
     (sent_check,) = sent["Checks"]
     assert (sent_check["CheckID"], sent_check["HTTP"], sent_check["TLSSkipVerify"]) == ("c1", "http://127.0.0.1/", True)
     assert sent_check["Header"] == {"x_y": ["z"]}
-    agent.answers.update({f"PUT /v1/agent/service/deregister/{name}": b"" for name in ("web", "o1", "two")})
+    agent.responses.update({f"PUT /v1/agent/service/deregister/{name}": b"" for name in ("web", "o1", "two")})
     outcome = rostra("services", "deregister", str(first), str(second))
     assert outcome.out == "Deregistered service: web\nDeregistered service: o1\nDeregistered service: two\n"
 
@@ -274,7 +274,7 @@ def test_validate_reports_every_problem_with_its_place(rostra: Rostra, tmp_path:
 
 @pytest.mark.parametrize(("address", "code"), [("2001:db8::1", exits.FAILED), ("2001:db8::1:80", exits.OK), ("2001:db8:::80", exits.OK)])
 def test_a_tagged_ipv6_address_needs_a_port(rostra: Rostra, agent: FakeAgent, address: str, code: int) -> None:
-    agent.answers["PUT /v1/agent/service/register"] = b""
+    agent.responses["PUT /v1/agent/service/register"] = b""
     assert rostra("services", "register", "-name=web", f"-tagged-address=lan={address}").code == code
 
 
@@ -292,5 +292,5 @@ def test_additional_names_of_a_certificate_are_trimmed(rostra: Rostra, tmp_path:
 
 
 def test_an_autopilot_count_must_be_decimal(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["GET /v1/operator/autopilot/configuration"] = {"ModifyIndex": 1}
+    agent.responses["GET /v1/operator/autopilot/configuration"] = {"ModifyIndex": 1}
     assert "is not a count" in rostra("operator", "autopilot", "set-config", "-min-quorum=²").err

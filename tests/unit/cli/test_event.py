@@ -10,7 +10,7 @@ from .conftest import FakeAgent, Rostra
 
 
 def test_the_event_is_sent_with_its_filters_and_its_id_is_shown(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["PUT /v1/event/fire/a%2Fb"] = {"ID": "1-2"}
+    agent.responses["PUT /v1/event/fire/a%2Fb"] = {"ID": "1-2"}
     outcome = rostra("event", "-name=a/b", "-node=n", "-service=s", "-tag=t", "-datacenter=dc2", "v7 ü")
     assert (outcome.code, outcome.out) == (exits.OK, "Event ID: 1-2\n")
     (request,) = agent.requests
@@ -34,9 +34,9 @@ def test_flags_that_make_no_sense_are_refused_before_anything_is_sent(rostra: Ro
 
 
 def test_a_refusal_of_the_agent_is_told_in_consuls_words(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["PUT /v1/event/fire/a"] = (500, "Invalid tag filter: error parsing regexp: missing closing ): `(`")
+    agent.responses["PUT /v1/event/fire/a"] = (500, "Invalid tag filter: error parsing regexp: missing closing ): `(`")
     assert rostra("event", "-name=a", "-service=a", "-tag=(").err == (
         "Failed to compile tag filter regexp: error parsing regexp: missing closing ): `(`\n"
     )
-    agent.answers["PUT /v1/event/fire/a"] = (500, "No cluster leader")
+    agent.responses["PUT /v1/event/fire/a"] = (500, "No cluster leader")
     assert rostra("event", "-name=a").err == "Error firing event: Unexpected response code: 500 (No cluster leader)\n"

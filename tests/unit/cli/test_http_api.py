@@ -28,21 +28,21 @@ def api(address: str, environ: dict[str, str] | None = None, **flags: str | bool
     return Api(Namespace(http_addr=address, **flags), environ or {})
 
 
-def serve_once(answer: bytes) -> str:
+def serve_once(response: bytes) -> str:
     """The address of a server that answers one connection with these bytes and hangs up."""
     listener = socket.create_server(("127.0.0.1", 0))
 
     def serve() -> None:
         with listener, listener.accept()[0] as connection, contextlib.suppress(OSError):  # who has read enough hangs up
             connection.recv(65536)
-            connection.sendall(answer)
+            connection.sendall(response)
 
     threading.Thread(target=serve, daemon=True).start()
     return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
 def test_the_flag_goes_before_the_variable_and_both_before_the_default(agent: FakeAgent) -> None:
-    agent.answers["GET /v1/x"] = ["yes"]
+    agent.responses["GET /v1/x"] = ["yes"]
     assert api(agent.address, {"CONSUL_HTTP_ADDR": "127.0.0.1:1"}).get("/v1/x", DOING, list) == ["yes"]
     assert api("", {"CONSUL_HTTP_ADDR": f"http://{agent.address}"}).get("/v1/x", DOING, list) == ["yes"]
     with pytest.raises(Unavailable, match=r"http://127\.0\.0\.1:1: connection refused; is the agent running there\?"):
@@ -65,7 +65,7 @@ def test_a_token_file_goes_before_a_token_as_in_consul(
 ) -> None:
     file = tmp_path / "token"
     file.write_text("from-file\n")
-    agent.answers["GET /v1/x"] = []
+    agent.responses["GET /v1/x"] = []
     values = {name: value.replace("{file}", str(file)) for name, value in flags.items()}
     api(agent.address, {name: value.replace("{file}", str(file)) for name, value in environ.items()}, **values).get("/v1/x", DOING, list)
     assert agent.requests[0].headers.get("X-Consul-Token") == sent
@@ -78,13 +78,13 @@ def test_a_token_that_no_header_can_hold_is_refused_and_not_shown(agent: FakeAge
 
 
 def test_a_token_goes_out_as_utf_8(agent: FakeAgent) -> None:
-    agent.answers["GET /v1/x"] = []
+    agent.responses["GET /v1/x"] = []
     api(agent.address, {"CONSUL_HTTP_TOKEN": "tok€n"}).get("/v1/x", DOING, list)
     assert agent.requests[0].headers["X-Consul-Token"].encode("latin-1").decode() == "tok€n"
 
 
 def test_basic_credentials_datacenter_and_stale_go_along(agent: FakeAgent) -> None:
-    agent.answers["GET /v1/x"] = None
+    agent.responses["GET /v1/x"] = None
     asked = api(agent.address, {"CONSUL_HTTP_AUTH": "user:pass:word"}, datacenter="dc 2", stale=True)
     assert asked.get("/v1/x", DOING, dict, {"near": ["a&b", "c"]}) == {}
     assert agent.requests[0].headers["Authorization"] == "Basic dXNlcjpwYXNzOndvcmQ="
@@ -92,19 +92,19 @@ def test_basic_credentials_datacenter_and_stale_go_along(agent: FakeAgent) -> No
 
 
 def test_a_name_in_a_path_is_escaped(agent: FakeAgent) -> None:
-    agent.answers["GET /v1/catalog/node/a%2Fb%3F%20%C3%A9"] = {}
+    agent.responses["GET /v1/catalog/node/a%2Fb%3F%20%C3%A9"] = {}
     assert api(f"http://{agent.address}/").get(path_of("catalog", "node", "a/b? é"), DOING, dict) == {}
 
 
 @pytest.mark.parametrize("scheme", ["", "http://"])
 def test_a_user_and_a_password_in_the_address_are_ignored(agent: FakeAgent, scheme: str) -> None:
-    agent.answers["GET /v1/x"] = []
+    agent.responses["GET /v1/x"] = []
     assert api(f"{scheme}user:secret@{agent.address}").get("/v1/x", DOING, list) == []
     assert "Authorization" not in agent.requests[0].headers
 
 
 def test_an_address_may_have_a_path_before_the_api(agent: FakeAgent) -> None:
-    agent.answers["GET /prefix/v1/x"] = []
+    agent.responses["GET /prefix/v1/x"] = []
     assert api(f"http://{agent.address}/prefix").get("/v1/x", DOING, list) == []
 
 
@@ -124,7 +124,7 @@ def test_an_address_that_makes_no_sense_is_refused_by_name(address: str, message
 
 
 def test_a_refusal_carries_the_code_and_the_reason_on_one_line(agent: FakeAgent) -> None:
-    agent.answers["PUT /v1/x"] = (500, "1 error occurred:\n\t* no\n\n")
+    agent.responses["PUT /v1/x"] = (500, "1 error occurred:\n\t* no\n\n")
     with pytest.raises(Refused) as caught:
         api(agent.address).put("/v1/x", DOING, body={"a": 1})
     assert str(caught.value) == "Error asking: Unexpected response code: 500 (1 error occurred: * no)"
@@ -133,13 +133,13 @@ def test_a_refusal_carries_the_code_and_the_reason_on_one_line(agent: FakeAgent)
 
 @pytest.mark.parametrize("body", [b"<html>", b'"text"', b"{}"])
 def test_an_answer_of_the_wrong_kind_asks_whether_this_is_consuls_api(agent: FakeAgent, body: bytes) -> None:
-    agent.answers["GET /v1/x"] = body
+    agent.responses["GET /v1/x"] = body
     with pytest.raises(Unavailable, match=r"is that Consul's HTTP API\?"):
         api(agent.address).get("/v1/x", DOING, list)
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "response",
     [
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;x=y\r\n[1\r\n1\r\n]\r\n0\r\n\r\n",
         b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n[1]",
@@ -147,12 +147,12 @@ def test_an_answer_of_the_wrong_kind_asks_whether_this_is_consuls_api(agent: Fak
         b"HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n[1]",
     ],
 )
-def test_a_body_ends_by_chunks_by_length_or_by_the_end_of_the_connection(answer: bytes) -> None:
-    assert api(serve_once(answer)).get("/v1/x", DOING, list) == [1]
+def test_a_body_ends_by_chunks_by_length_or_by_the_end_of_the_connection(response: bytes) -> None:
+    assert api(serve_once(response)).get("/v1/x", DOING, list) == [1]
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "response",
     [
         b"",
         b"SSH-2.0-OpenSSH\r\n",
@@ -165,14 +165,14 @@ def test_a_body_ends_by_chunks_by_length_or_by_the_end_of_the_connection(answer:
         b"HTTP/1.1 200 OK\r\nA: " + b"b" * 70000 + b"\r\n\r\n",
     ],
 )
-def test_what_is_not_http_or_is_cut_off_is_one_clear_error(answer: bytes) -> None:
+def test_what_is_not_http_or_is_cut_off_is_one_clear_error(response: bytes) -> None:
     with pytest.raises(RostraError, match=r"Error asking: http://127\.0\.0\.1:\d+(: connection reset| does not speak HTTP).*=https://127"):
-        api(serve_once(answer)).get("/v1/x", DOING, list)
+        api(serve_once(response)).get("/v1/x", DOING, list)
 
 
 def test_a_stream_hands_on_each_part_as_it_comes() -> None:
-    answer = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\na\n\r\n2\r\nb\n\r\n0\r\n\r\n"
-    assert b"".join(api(serve_once(answer)).stream("/v1/x", DOING)) == b"a\nb\n"
+    response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\na\n\r\n2\r\nb\n\r\n0\r\n\r\n"
+    assert b"".join(api(serve_once(response)).stream("/v1/x", DOING)) == b"a\nb\n"
 
 
 def test_a_unix_socket_is_an_address_too(tmp_path: Path) -> None:
@@ -213,7 +213,7 @@ def tls_agent(agent: FakeAgent, tmp_path: Path) -> Iterator[tuple[str, str]]:
     file.write_bytes(private + certificate.public_bytes(serialization.Encoding.PEM))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(file)
-    agent.answers["GET /v1/x"] = ["secure"]
+    agent.responses["GET /v1/x"] = ["secure"]
 
     class SecureServer(Server):
         def finish_request(self, request: object, client_address: object) -> None:

@@ -110,7 +110,7 @@ def test_the_agent_and_the_roles_get_their_arguments_and_give_the_exit_code(
 def test_catalog_is_the_role_with_flags_or_variables_a_client_with_a_word_and_alone_it_lists_both(
     rostra: Rostra, agent: FakeAgent, started: list[tuple[Sequence[str], str | None]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    agent.answers["GET /v1/catalog/datacenters"] = ["dc1"]
+    agent.responses["GET /v1/catalog/datacenters"] = ["dc1"]
     assert rostra("catalog", "datacenters").out == "dc1\n"
     assert started == []
     listed = rostra("catalog")
@@ -161,7 +161,7 @@ def run_apart(code: str, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.ci
 def test_a_client_command_imports_neither_a_server_library_nor_anything_slow(agent: FakeAgent) -> None:
-    agent.answers["GET /v1/agent/members"] = [{"Name": "a", "Addr": "::1", "Port": 1, "Status": 1, "Tags": {"role": "node"}}]
+    agent.responses["GET /v1/agent/members"] = [{"Name": "a", "Addr": "::1", "Port": 1, "Status": 1, "Tags": {"role": "node"}}]
     code = "import sys; from rostra.cli.main import main; code = main(); print(*sys.modules, file=sys.stderr); sys.exit(code)"
     done = run_apart(code, "members", "-http-addr", agent.address)
     assert done.returncode == exits.OK
@@ -191,8 +191,8 @@ def test_an_installed_command_imports_only_its_own_module_and_the_http_client(
         for path in (Path(__file__).parents[3] / root / "rostra").glob("[!_]*"):
             (tmp_path / "rostra" / path.name).symlink_to(path)
     (tmp_path / "rostra/__init__.py").symlink_to(sys.modules["rostra"].__file__)
-    agent.answers["GET /v1/agent/members"] = [{"Name": "a", "Addr": "::1", "Port": 1, "Status": 1, "Tags": {"role": "node"}}]
-    agent.answers["GET /v1/kv/a"] = [{"Key": "a", "Value": "Yg==", "Flags": 0, "LockIndex": 0, "CreateIndex": 1, "ModifyIndex": 1}]
+    agent.responses["GET /v1/agent/members"] = [{"Name": "a", "Addr": "::1", "Port": 1, "Status": 1, "Tags": {"role": "node"}}]
+    agent.responses["GET /v1/kv/a"] = [{"Key": "a", "Value": "Yg==", "Flags": 0, "LockIndex": 0, "CreateIndex": 1, "ModifyIndex": 1}]
     code = f"""
 import sys, {STANDARD}
 before = set(sys.modules)
@@ -233,7 +233,7 @@ def test_streams_that_are_closed_full_or_for_ascii_cause_no_traceback(shell: str
 
 @pytest.mark.ci
 def test_what_a_terminal_cannot_show_is_written_as_an_escape(agent: FakeAgent) -> None:
-    agent.answers["GET /v1/catalog/datacenters"] = ["münchen"]
+    agent.responses["GET /v1/catalog/datacenters"] = ["münchen"]
     run = [sys.executable, "-m", "rostra.cli", "catalog", "datacenters", "-http-addr", agent.address]
     done = subprocess.run(run, env={**os.environ, "PYTHONIOENCODING": "ascii"}, capture_output=True, check=False, timeout=120)
     assert (done.returncode, done.stdout) == (exits.OK, b"m\\xfcnchen\n")

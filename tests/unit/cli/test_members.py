@@ -23,7 +23,7 @@ def member(name: str, status: int = 1, role: str = "consul", **tags: str) -> dic
 
 @pytest.fixture
 def three(agent: FakeAgent) -> FakeAgent:
-    agent.answers["GET /v1/agent/members"] = [
+    agent.responses["GET /v1/agent/members"] = [
         member("web-1", 4, "node", build="0.1.0:abc"),
         member("server-long", build="0.1.0"),
         member("app", 3, "node", build="0.1.0"),
@@ -125,7 +125,7 @@ def test_on_a_terminal_the_state_has_a_colour_unless_colours_are_not_wanted(thre
 
 
 def test_a_name_from_the_network_cannot_command_the_terminal(agent: FakeAgent) -> None:
-    agent.answers["GET /v1/agent/members"] = [member("evil\x1b]0;x\x07")]
+    agent.responses["GET /v1/agent/members"] = [member("evil\x1b]0;x\x07")]
     assert "evil\\x1b]0;x\\x07" in on_terminal(agent.address, 200)
 
 

@@ -120,10 +120,10 @@ def test_the_system_metadata_of_a_newer_consul_is_no_loss_and_no_difference(rost
 
 
 @pytest.mark.parametrize(
-    ("answer", "text"), [((403, "Permission denied"), "only a management token"), (snapshot(STATE)[:-9], "Error reading")]
+    ("response", "text"), [((403, "Permission denied"), "only a management token"), (snapshot(STATE)[:-9], "Error reading")]
 )
-def test_a_side_that_is_not_read_whole_is_an_error(rostra: Rostra, agent: FakeAgent, file: File, answer: object, text: str) -> None:
-    agent.answers["GET /v1/snapshot"] = answer
+def test_a_side_that_is_not_read_whole_is_an_error(rostra: Rostra, agent: FakeAgent, file: File, response: object, text: str) -> None:
+    agent.responses["GET /v1/snapshot"] = response
     outcome = rostra("move", "diff", file(STATE), agent.address)
     assert (outcome.code, outcome.out, text in outcome.err) == (1, "", True)
 
@@ -142,11 +142,11 @@ def test_running_clusters_get_their_own_tokens_and_are_asked_for_permissions(
         ]
 
     monkeypatch.setenv("CONSUL_HTTP_TOKEN", "of both")
-    agent.answers |= {"GET /v1/snapshot": snapshot(STATE), "POST /v1/internal/acl/authorize": authorize}
+    agent.responses |= {"GET /v1/snapshot": snapshot(STATE), "POST /v1/internal/acl/authorize": authorize}
     outcome = rostra("move", "diff", "-second-token=own", agent.address, agent.address)
     assert (outcome.code, outcome.out.splitlines()[0]) == (2, "rights of token accessor: differs (key 'a/' write)")
     assert [request.headers["X-Consul-Token"] for request in agent.requests] == ["of both", "own", *2 * [TOKEN.secret_id]]
-    agent.answers["POST /v1/internal/acl/authorize"] = (403, f"no {TOKEN.secret_id}")
+    agent.responses["POST /v1/internal/acl/authorize"] = (403, f"no {TOKEN.secret_id}")
     outcome = rostra("move", "diff", agent.address, agent.address)
     assert (outcome.code, "unknown" in outcome.out, "private" in outcome.out) == (2, True, False)
 

@@ -17,5 +17,5 @@ def test_an_import_repeats_only_refused_writes(
 ) -> None:
     monkeypatch.setattr(http_api, "OVERLOAD_PAUSE_S", 0.0)
     responses = iter([(500, text), (500, text), {}])
-    agent.answers["PUT /v1/txn"] = lambda query: next(responses)
+    agent.responses["PUT /v1/txn"] = lambda query: next(responses)
     assert (rostra("kv", "import", '[{"key": "a"}]').code, len(agent.requests)) == (code, requests)

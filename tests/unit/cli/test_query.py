@@ -27,7 +27,7 @@ def instance(service_id: str, address: str, port: int = 80) -> dict[str, Any]:
 
 def test_the_list_shows_templates_and_failover(agent: FakeAgent, rostra: Rostra) -> None:
     failover = {"Service": {"Service": "${name.suffix}", "Failover": {"NearestN": 2, "Datacenters": ["dc3"]}}}
-    agent.answers["GET /v1/query"] = [query("web"), query("geo-", Template={"Type": "name_prefix_match"}, **failover)]
+    agent.responses["GET /v1/query"] = [query("web"), query("geo-", Template={"Type": "name_prefix_match"}, **failover)]
     done = rostra("query", "list")
     assert done.code == exits.OK
     assert done.out == (
@@ -38,7 +38,7 @@ def test_the_list_shows_templates_and_failover(agent: FakeAgent, rostra: Rostra)
 
 
 def test_a_definition_comes_from_a_file(agent: FakeAgent, tmp_path: Path, rostra: Rostra) -> None:
-    agent.answers |= {"POST /v1/query": {"ID": ID}, "GET /v1/query": [query("web")], f"PUT /v1/query/{ID}": b""}
+    agent.responses |= {"POST /v1/query": {"ID": ID}, "GET /v1/query": [query("web")], f"PUT /v1/query/{ID}": b""}
     (tmp_path / "web.json").write_text('{"Name": "web"}')
     assert rostra("query", "create", f"@{tmp_path}/web.json").out == f"Created query: {ID}\n"
     assert rostra("query", "update", "WEB", f"@{tmp_path}/web.json").out == f"Updated query: {ID}\n"
@@ -46,7 +46,7 @@ def test_a_definition_comes_from_a_file(agent: FakeAgent, tmp_path: Path, rostra
 
 
 def test_an_execution_lists_instances(agent: FakeAgent, rostra: Rostra) -> None:
-    agent.answers["GET /v1/query/a%2Fb/execute"] = {"Service": "web", "Nodes": [instance("w1", ""), instance("w2", "2001:db8::1")]}
+    agent.responses["GET /v1/query/a%2Fb/execute"] = {"Service": "web", "Nodes": [instance("w1", ""), instance("w2", "2001:db8::1")]}
     done = rostra("query", "execute", "-limit=2", "-near=_agent", "-datacenter=dc2", "a/b")
     assert done.code == exits.OK
     assert done.out == (
@@ -58,7 +58,7 @@ def test_an_execution_lists_instances(agent: FakeAgent, rostra: Rostra) -> None:
 
 
 def test_no_instance_is_an_exit_code(agent: FakeAgent, rostra: Rostra) -> None:
-    agent.answers["GET /v1/query/web/execute"] = {"Service": "web", "Nodes": []}
+    agent.responses["GET /v1/query/web/execute"] = {"Service": "web", "Nodes": []}
     done = rostra("query", "execute", "web")
     assert done.code == exits.NO_MATCH
     assert "no healthy instance" in done.err
@@ -77,7 +77,7 @@ def test_no_instance_is_an_exit_code(agent: FakeAgent, rostra: Rostra) -> None:
     ],
 )
 def test_mistakes_are_named(agent: FakeAgent, rostra: Rostra, arguments: list[str], text: str) -> None:
-    agent.answers |= {"GET /v1/query": [query("web")], "GET /v1/query/none/execute": (404, "Query not found")}
+    agent.responses |= {"GET /v1/query": [query("web")], "GET /v1/query/none/execute": (404, "Query not found")}
     done = rostra("query", *arguments)
     assert done.code == exits.FAILED
     assert text in done.err
@@ -86,12 +86,12 @@ def test_mistakes_are_named(agent: FakeAgent, rostra: Rostra, arguments: list[st
 
 @pytest.mark.parametrize(("name", "request_count"), [("payments-database-primary-eu-west-01", 2), (ID, 1)])
 def test_a_name_may_be_as_long_as_an_id(agent: FakeAgent, rostra: Rostra, name: str, request_count: int) -> None:
-    agent.answers |= {"GET /v1/query": [query(name)], f"DELETE /v1/query/{ID}": b""}
+    agent.responses |= {"GET /v1/query": [query(name)], f"DELETE /v1/query/{ID}": b""}
     assert rostra("query", "delete", name).out == f"Deleted query: {ID}\n"
     assert len(agent.requests) == request_count
 
 
 def test_the_list_shows_failover_targets(agent: FakeAgent, rostra: Rostra) -> None:
     failover = {"NearestN": 0, "Datacenters": None, "Targets": [{"Peer": "", "Datacenter": "dc2"}]}
-    agent.answers["GET /v1/query"] = [query("web", Service={"Service": "web", "Failover": failover})]
+    agent.responses["GET /v1/query"] = [query("web", Service={"Service": "web", "Failover": failover})]
     assert rostra("query", "list").out.split()[-2] == "dc2"

@@ -23,7 +23,7 @@ def status(state: str, advice: str = "") -> dict[str, object]:
 
 @pytest.mark.parametrize(("state", "code"), [("passing", 0), ("unknown", 2), ("warning", 2), ("critical", 2), ("of a later version", 2)])
 def test_the_exit_code_is_0_only_if_all_is_well(rostra: Rostra, agent: FakeAgent, state: str, code: int) -> None:
-    agent.answers[PATH] = status(state)
+    agent.responses[PATH] = status(state)
     outcome = rostra("status")
     assert (outcome.code, "n1 in dc1 is well." in outcome.out) == (code, not code)
     outcome = rostra("status", "-format=json")
@@ -33,19 +33,19 @@ def test_the_exit_code_is_0_only_if_all_is_well(rostra: Rostra, agent: FakeAgent
 @pytest.mark.parametrize(("hosts", "last"), [("ab", ["Host", "a", "b"]), ("aa", ["Address", "0.0.0.0:8500", "0.0.0.0:8500"])])
 def test_processes_on_several_hosts_are_listed_with_them(rostra, agent, hosts, last):
     gateway = {"roles": ["gateway"], "state": "running", "version": "0.6.0", "pid": 1, "address": "0.0.0.0:8500"}
-    agent.answers[PATH] = status("passing") | {"services": [gateway | {"host": host} for host in hosts]}
+    agent.responses[PATH] = status("passing") | {"services": [gateway | {"host": host} for host in hosts]}
     assert [line.split()[-1] for line in rostra("status").out.splitlines()[-3:]] == last
 
 
 def test_the_verdict_services_is_shown_as_roles_and_keeps_its_name_in_json(rostra, agent):
     verdicts = [{"subject": "services", "state": "passing", "text": "All run, in one process.", "advice": ""}]
-    agent.answers[PATH] = status("passing") | {"verdicts": verdicts}
+    agent.responses[PATH] = status("passing") | {"verdicts": verdicts}
     assert rostra("status").out.splitlines()[-1] == "roles    passing  All run, in one process."
     assert json.loads(rostra("status", "-format=json").out)["verdicts"] == verdicts
 
 
 def test_a_verdict_of_any_subject_is_shown_with_its_advice(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers[PATH] = status("warning", "Save one.")
+    agent.responses[PATH] = status("warning", "Save one.")
     assert rostra("status").out.splitlines() == [
         "n1 in dc1 is not well.",
         "",
@@ -56,7 +56,7 @@ def test_a_verdict_of_any_subject_is_shown_with_its_advice(rostra: Rostra, agent
 
 
 @pytest.mark.parametrize(
-    ("answer", "subject", "state", "said"),
+    ("response", "subject", "state", "said"),
     [
         ((404, ""), "services", "unknown", "rostra 0.3"),
         ((403, "ACL not found"), "access", "unknown", "ACL not found"),
@@ -66,9 +66,9 @@ def test_a_verdict_of_any_subject_is_shown_with_its_advice(rostra: Rostra, agent
     ],
 )
 def test_an_agent_without_verdicts_is_not_well(
-    rostra: Rostra, agent: FakeAgent, answer: object, subject: str, state: str, said: str
+    rostra: Rostra, agent: FakeAgent, response: object, subject: str, state: str, said: str
 ) -> None:
-    agent.answers[PATH] = answer
+    agent.responses[PATH] = response
     outcome = rostra("status", "-format=json")
     (verdict,) = json.loads(outcome.out)["verdicts"]
     assert (outcome.code, verdict["subject"], verdict["state"]) == (2, subject, state)
@@ -81,11 +81,11 @@ def test_a_backup_that_is_due_is_waited_for(rostra, agent, monkeypatch, saved_af
     def pause(seconds):
         pauses.append(seconds)
         if sum(pauses) >= saved_after_s:
-            agent.answers[PATH] = status("passing")
+            agent.responses[PATH] = status("passing")
 
     pauses = []
     monkeypatch.setattr(command, "time", SimpleNamespace(sleep=pause))
-    agent.answers[PATH] = due = status("warning")
+    agent.responses[PATH] = due = status("warning")
     due["verdicts"][0]["text"] = "No backup with the present members and secrets is known yet on s0."
     assert (rostra("status").code, sum(pauses)) == (code, waited_s)
 
@@ -98,14 +98,16 @@ def test_a_script_finds_the_roles_under_either_label(rostra, agent, monkeypatch,
         {"subject": "services", "state": "critical", "text": "dns is down.", "advice": "Start it."},
         {"subject": "certificates", "state": "passing", "text": "None expires.", "advice": ""},
     ]
-    agent.answers[PATH] = status("critical") | {"verdicts": verdicts}
+    agent.responses[PATH] = status("critical") | {"verdicts": verdicts}
     rows = [line for label in labels for line in (f"{label:12}  critical  dns is down.", f"{'':24}To do: Start it.")]
     assert rostra("status").out.splitlines()[3:] == [*rows, "certificates  passing   None expires."]
 
 
 @pytest.mark.parametrize("is_reachable", [True, False])
 def test_in_a_pipe_the_services_row_is_aligned_and_repeats_no_details(rostra, agent, is_reachable):
-    agent.answers[PATH] = status("passing") | {"verdicts": [{"subject": "services", "state": "passing", "text": "All run.", "advice": ""}]}
+    agent.responses[PATH] = status("passing") | {
+        "verdicts": [{"subject": "services", "state": "passing", "text": "All run.", "advice": ""}]
+    }
     state, flags = ("passing", []) if is_reachable else ("critical", ["-http-addr=127.0.0.1:1"])
     header, services, roles, *_ = rostra("status", *flags).out.splitlines()[2:]
     assert services.split() == ["services", state, "See", "roles."]

@@ -20,11 +20,11 @@ HIDDEN = {"what the anonymous token may read": []}
 
 
 class Scripted:
-    """An agent whose answers are a list of (status, index, document), one for each read in turn; the last asks the watch to end by
+    """An agent whose responses are a list of (status, index, document), one for each read in turn; the last asks the watch to end by
     making its handler fail."""
 
-    def __init__(self, answers: list[tuple[int, int, object]]) -> None:
-        self.answers = iter(answers)
+    def __init__(self, responses: list[tuple[int, int, object]]) -> None:
+        self.responses = iter(responses)
         self.asked: list[str | None] = []
 
     def handler(self) -> type[http.server.BaseHTTPRequestHandler]:
@@ -36,7 +36,7 @@ class Scripted:
                 document: object = {}
                 if "/agent/self" not in self.path:
                     script.asked.append(parse_qs(urlsplit(self.path).query).get("index", [None])[0])
-                    status, index, document = next(script.answers)
+                    status, index, document = next(script.responses)
                 body = json.dumps(document).encode()
                 self.send_response(status)
                 self.send_header("X-Consul-Index", str(index))
@@ -58,8 +58,8 @@ def follow(rostra: Rostra, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
     monkeypatch.setattr(watch, "RETRY_S", 0.001)
     seen = tmp_path / "seen"
 
-    def run(answers: list[tuple[int, int, object]], *words: str) -> tuple[list[str | None], list[str], str]:
-        script = Scripted(answers)
+    def run(responses: list[tuple[int, int, object]], *words: str) -> tuple[list[str | None], list[str], str]:
+        script = Scripted(responses)
         with Server(("127.0.0.1", 0), script.handler()) as server:
             thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
             thread.start()
@@ -140,7 +140,7 @@ def test_what_fails_is_tried_again_from_the_start_and_is_told(follow) -> None:
 
 
 def test_without_a_program_it_shows_the_view_and_ends(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers.update({"GET /v1/agent/self": {}, "GET /v1/catalog/nodes": [{"Node": "a"}]})
+    agent.responses.update({"GET /v1/agent/self": {}, "GET /v1/catalog/nodes": [{"Node": "a"}]})
     outcome = rostra("watch", "-type", "nodes", "-stale")
     assert (outcome.code, outcome.out) == (exits.OK, '[\n    {\n        "Node": "a"\n    }\n]\n')
     assert agent.requests[-1].query == {"stale": [""]}
@@ -164,7 +164,7 @@ def test_without_a_program_it_shows_the_view_and_ends(rostra: Rostra, agent: Fak
     ],
 )
 def test_each_type_asks_for_its_view(rostra: Rostra, agent: FakeAgent, words: str, path: str, query: dict[str, list[str]]) -> None:
-    agent.answers.update({"GET /v1/agent/self": {}, f"GET {path}": []})
+    agent.responses.update({"GET /v1/agent/self": {}, f"GET {path}": []})
     assert rostra("watch", *words.split()).out == "[]\n"
     assert (agent.requests[-1].path, agent.requests[-1].query) == (path, query)
 
@@ -191,7 +191,7 @@ def test_flags_that_make_no_sense_are_refused_before_anything_is_asked(rostra: R
 
 
 def test_words_after_the_program_are_its_own_and_without_a_shell_it_is_run_as_it_is(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers.update({"GET /v1/agent/self": {}, "GET /v1/catalog/services": {}})
+    agent.responses.update({"GET /v1/agent/self": {}, "GET /v1/catalog/services": {}})
     outcome = rostra("watch", "-type=services", "-shell=false", "sh", "-c", "exit 5")
     assert (outcome.code, outcome.err) == (exits.FAILED, "Error executing handler: exit status 5\n")
     assert rostra("watch", "-type=services", "-shell=false", "/nope").err.startswith("Error starting handler: /nope: no such file")

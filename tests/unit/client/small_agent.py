@@ -1,4 +1,4 @@
-"""An HTTP server whose answers the test writes."""
+"""An HTTP server whose responses the test writes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Request:
 
 
 class Hangup(Exception):
-    """As the answer: closes the connection without one."""
+    """As the response: closes the connection without one."""
 
 
 def answer(body: object = None, status: int = 200, index: int = 0, **headers: str) -> bytes:

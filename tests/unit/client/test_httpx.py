@@ -57,7 +57,7 @@ class World:
         await self.catalog.set(*self.catalog.found, {"Node": {"Node": "n", "Address": ""}, "Service": service, "Checks": []})
 
     async def instance(self, *replies: bytes | type[Hangup], tls: ssl.SSLContext | None = None) -> SmallAgent:
-        """It dies after half an answer."""
+        """It dies after half a response."""
         server = await self._stack.enter_async_context(small_agent(tls=tls))
         server.script(*replies)
         scripted = server.reply

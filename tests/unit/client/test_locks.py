@@ -16,7 +16,7 @@ from .small_agent import Hangup, Request, SmallAgent, answer
 
 
 class Keeper:
-    """One session and one key, as an agent has them. ``fails`` says which requests get no answer."""
+    """One session and one key, as an agent has them. ``fails`` says which requests get no response."""
 
     def __init__(self, agent: SmallAgent) -> None:
         self.holder = ""

@@ -34,9 +34,9 @@ class OwnAgent:
 
     async def ask(self, *request):
         await self.outage.passed()
-        answer = await self.servers.ask(*request)
+        response = await self.servers.ask(*request)
         await self.outage.passed()
-        return answer
+        return response
 
 
 @pytest.fixture(scope="module", autouse=True)

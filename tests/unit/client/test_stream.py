@@ -24,7 +24,7 @@ WEB = Service("web", port=80, tags=["v1"], meta={"a": "b"}, weight=3, checks=[Ch
 
 
 class Server(RegistrationServiceServicer):
-    """``judge`` says how a message ends: by an answer (None), by an error, or by none of both (``SILENT``)."""
+    """``judge`` says how a message ends: by a response (None), by an error, or by none of both (``SILENT``)."""
 
     def __init__(self, path: Path) -> None:
         self.address = f"unix://{path}"

@@ -251,9 +251,9 @@ async def test_a_stale_read_replaces_the_value_of_an_earlier_event_loop(monkeypa
 
 async def test_a_copy_is_read_again_if_its_event_loop_has_only_stopped() -> None:
     def begin(name: str) -> copies.Copy[str]:
-        answers = asyncio.Queue[str]()
-        answers.put_nowait(next(values))
-        return copies.Copy(name, Mock(next=lambda _: answers.get()), str)
+        responses = asyncio.Queue[str]()
+        responses.put_nowait(next(values))
+        return copies.Copy(name, Mock(next=lambda _: responses.get()), str)
 
     def read_in_two_loops() -> list[str]:
         with asyncio.Runner() as first, asyncio.Runner() as second:

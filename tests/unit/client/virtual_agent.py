@@ -14,14 +14,14 @@ from typing import Any, TypeVar
 from urllib.parse import parse_qsl
 
 from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS
-from rostra.client.connection import Answer
+from rostra.client.connection import RawResponse
 from rostra.common.text.durations import parse_duration
 from tests.support import virtual_time
 
 Result = TypeVar("Result")
 
 WAY_S = 0.002
-"""Of a request, and of its answer."""
+"""Of a request, and of its response."""
 OUTAGES = ("frozen", "refusing")
 """The servers answer only when the outage is over, or the agent refuses connections."""
 
@@ -82,7 +82,7 @@ class VirtualAgent:
         self.delay: Callable[[str], float] = lambda target: 0.0
         self._index = 1
         self._changed = asyncio.Event()
-        self._requests: set[asyncio.Task[Answer]] = set()
+        self._requests: set[asyncio.Task[RawResponse]] = set()
 
     def hold(self, key: str, flags: int, limit: int = 1) -> Callable[[], None]:
         """Somebody else holds the lock, or all slots of the semaphore, until the returned function is called."""
@@ -108,13 +108,13 @@ class VirtualAgent:
                 if session.deletes:
                     self._remove(key)
 
-    async def ask(self, method: str, target: str, body: bytes) -> Answer:
+    async def ask(self, method: str, target: str, body: bytes) -> RawResponse:
         request = asyncio.create_task(self._serve(method, target, body))
         self._requests.add(request)
         request.add_done_callback(lambda done: done.cancelled() or done.exception())
         return await asyncio.shield(request)
 
-    async def _serve(self, method: str, target: str, body: bytes) -> Answer:
+    async def _serve(self, method: str, target: str, body: bytes) -> RawResponse:
         await asyncio.sleep(WAY_S + self.delay(target))
         await self.outage.passed()
         path, _, text = target.partition("?")
@@ -125,9 +125,9 @@ class VirtualAgent:
                     await self._changed.wait()
             await self.outage.passed()
         status, document = self._apply(method, path, query, body)
-        answer = Answer(status, {"x-consul-index": str(self._index)}, b"" if document is None else json.dumps(document).encode())
+        response = RawResponse(status, {"x-consul-index": str(self._index)}, b"" if document is None else json.dumps(document).encode())
         await asyncio.sleep(WAY_S)
-        return answer
+        return response
 
     def _apply(self, method: str, path: str, query: dict[str, str], body: bytes) -> tuple[int, object]:
         match path.split("/")[2:]:
@@ -193,7 +193,7 @@ class VirtualConnection:
     def __init__(self, agent: VirtualAgent) -> None:
         self._agent = agent
 
-    async def exchange(self, method: str, target: str, headers: object, body: bytes, size_max: int) -> Answer:
+    async def exchange(self, method: str, target: str, headers: object, body: bytes, size_max: int) -> RawResponse:
         return await self._agent.ask(method, target, body)
 
     def close(self) -> None:

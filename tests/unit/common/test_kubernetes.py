@@ -1,4 +1,4 @@
-"""The client for Kubernetes, with answers that the real API server gives only rarely."""
+"""The client for Kubernetes, with responses that the real API server gives only rarely."""
 
 from __future__ import annotations
 
@@ -50,19 +50,19 @@ def test_the_proxy_is_chosen_as_kubectl_does(server: str, no_proxy: str, is_dire
 
 
 class Server:
-    """Gives each request the next of ``answers``."""
+    """Gives each request the next of ``responses``."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.url = ""
-        self.answers: list[bytes] = []
+        self.responses: list[bytes] = []
         self.requests: list[str] = []
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.requests.append((await reader.readuntil(b"\r\n\r\n")).decode())
-        answer = self.answers.pop(0)
-        writer.write(answer.removesuffix(SILENCE))
-        if answer.endswith(SILENCE):
+        response = self.responses.pop(0)
+        writer.write(response.removesuffix(SILENCE))
+        if response.endswith(SILENCE):
             await reader.read()
         writer.close()
 
@@ -106,7 +106,7 @@ def thing(version: int) -> dict[str, Any]:
 
 @pytest.mark.ci
 async def test_a_watch_passes_on_changes_and_ends_with_the_version_of_a_bookmark(server: Server) -> None:
-    server.answers = [stream(("ADDED", thing(2)), ("DELETED", thing(3)), ("BOOKMARK", thing(9)))]
+    server.responses = [stream(("ADDED", thing(2)), ("DELETED", thing(3)), ("BOOKMARK", thing(9)))]
     seen: list[object] = []
     assert await server.client().watch("/things", {}, dict, "1", lambda *change: seen.append(change)) == "9"
     assert seen == [(thing(2), True), (thing(3), False)]
@@ -114,7 +114,7 @@ async def test_a_watch_passes_on_changes_and_ends_with_the_version_of_a_bookmark
 
 
 @pytest.mark.parametrize(
-    ("answer", "error", "text"),
+    ("response", "error", "text"),
     [
         (stream(("ERROR", {"code": 410, "message": "too old"}), end=SILENCE), Expired, "410: too old"),
         (b'HTTP/1.1 410 Gone\r\n\r\n{"message": "too old"}', Expired, "410: too old"),
@@ -124,9 +124,9 @@ async def test_a_watch_passes_on_changes_and_ends_with_the_version_of_a_bookmark
         (b"SSH-2.0\r\n", Unavailable, "malformed"),
     ],
 )
-async def test_a_watch_that_fails_says_why(server: Server, monkeypatch: pytest.MonkeyPatch, answer: bytes, error: Any, text: str) -> None:
+async def test_a_watch_that_fails_says_why(server: Server, monkeypatch: pytest.MonkeyPatch, response: bytes, error: Any, text: str) -> None:
     monkeypatch.setattr(api, "MAX_BYTES", 1000)
-    server.answers = [answer]
+    server.responses = [response]
     with pytest.raises(Unavailable, match=text) as caught:
         await server.client().watch("/things", {}, dict, "1", lambda *_: None)
     assert caught.type is error
@@ -135,13 +135,13 @@ async def test_a_watch_that_fails_says_why(server: Server, monkeypatch: pytest.M
 async def test_a_silent_connection_is_a_failure(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api, "WATCH_S", 0)
     monkeypatch.setattr(api, "TIMEOUT_S", 0.3)
-    server.answers = [stream(end=SILENCE)]
+    server.responses = [stream(end=SILENCE)]
     with pytest.raises(Unavailable, match="did not answer within"):
         await server.client().watch("/things", {}, dict, "1", lambda *_: None)
 
 
 async def test_the_file_of_a_token_is_read_for_each_request(server: Server) -> None:
-    client, server.answers = server.client({"tokenFile": "token"}), [EMPTY, EMPTY]
+    client, server.responses = server.client({"tokenFile": "token"}), [EMPTY, EMPTY]
     for token in ("old", "new"):
         (server.directory / "token").write_text(token)
         await listed(client)
@@ -152,7 +152,7 @@ async def test_a_plugin_gets_the_cluster_and_runs_again_only_when_its_token_is_r
     script = f"""cd '{server.directory}'; echo "$KUBERNETES_EXEC_INFO" >> runs; echo '{{"status": {{"token": "'$(wc -l < runs)'"}}}}'"""
     extensions = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "a"}}]
     client = server.client({"exec": {"command": "sh", "args": ["-c", script], "provideClusterInfo": True}}, extensions=extensions)
-    server.answers = [EMPTY, EMPTY, b"HTTP/1.1 401 Unauthorized\r\n\r\n", EMPTY]
+    server.responses = [EMPTY, EMPTY, b"HTTP/1.1 401 Unauthorized\r\n\r\n", EMPTY]
     for _ in range(3):
         await listed(client)
     assert server.tokens == ["1", "1", "1", "2"]
@@ -162,7 +162,7 @@ async def test_a_plugin_gets_the_cluster_and_runs_again_only_when_its_token_is_r
 
 async def test_the_proxy_of_a_kubeconfig_gets_its_password_and_never_the_token(server: Server) -> None:
     proxy = server.url.replace("//", "//me:p%40ss@")
-    server.answers = [b"HTTP/1.1 403 Forbidden\r\n\r\n"]
+    server.responses = [b"HTTP/1.1 403 Forbidden\r\n\r\n"]
     with pytest.raises(Unavailable, match=r"the proxy 127\.0\.0\.1 answered 403 Forbidden"):
         await listed(server.client({"token": "s3cret"}, server="https://api.test", **{"proxy-url": proxy}))
     (request,) = server.requests
@@ -186,7 +186,7 @@ async def test_a_wrong_kubeconfig_is_named_without_its_secrets(server: Server, u
 
 @pytest.mark.parametrize("end", [b"", b'50\r\n{"type": "ADD'])
 async def test_a_cut_watch_resumes_after_its_last_whole_event_but_a_cut_list_fails(server: Server, end: bytes) -> None:
-    server.answers = [stream(("ADDED", thing(2)), end=end)] * 2
+    server.responses = [stream(("ADDED", thing(2)), end=end)] * 2
     assert await server.client().watch("/things", {}, dict, "1", lambda *_: None) == "2"
     with pytest.raises(Unavailable, match="cut off"):
         await anext(server.client().pages("/things", {}, dict))

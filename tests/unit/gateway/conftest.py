@@ -43,7 +43,7 @@ from .small_hub import (
 
 @dataclass
 class Response:
-    """An answer as it came; header names in lower case."""
+    """A response as it came; header names in lower case."""
 
     status: int
     headers: dict[str, str]

@@ -1,4 +1,4 @@
-"""``ConsoleService`` with answers that a test sets, behind the real client."""
+"""``ConsoleService`` with responses that a test sets, behind the real client."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ class SmallConsole(ConsoleServiceServicer):
         self.tokens: list[str] = []
         self.waiting = 0
         self.failure: RostraError | None = None
-        self._answers: dict[type, Any] = {}
+        self._responses: dict[type, Any] = {}
         self._changed = asyncio.Event()
         handlers = Handlers()
         handlers.add(add_ConsoleServiceServicer_to_server, self)
         self._channel = InProcessChannel(handlers, verify=True)
 
-    def show(self, answer: Any) -> None:
-        """Replaces the answer of one method."""
-        self._answers[type(answer)] = answer
+    def show(self, response: Any) -> None:
+        """Replaces the response of one method."""
+        self._responses[type(response)] = response
         self._changed.set()
         self._changed = asyncio.Event()
 
@@ -49,13 +49,13 @@ class SmallConsole(ConsoleServiceServicer):
         self.waiting += 1
         try:
             async with asyncio.timeout(request.read.wait_ms / 1000 if request.read.wait_index else 0):
-                while index_of(self._answers.get(kind, kind())) <= request.read.wait_index:
+                while index_of(self._responses.get(kind, kind())) <= request.read.wait_index:
                     await self._changed.wait()
         except TimeoutError:
             pass
         finally:
             self.waiting -= 1
-        return self._answers.get(kind, kind())
+        return self._responses.get(kind, kind())
 
     async def GetOverview(self, request: Any, context: Any) -> Any:
         return await self._answer(request, console.GetOverviewResponse)
@@ -88,8 +88,8 @@ class SmallConsole(ConsoleServiceServicer):
         return await self._answer(request, console.FindResponse)
 
 
-def index_of(answer: Any) -> int:
-    meta = answer.summary.meta if hasattr(answer, "summary") else answer.meta
+def index_of(response: Any) -> int:
+    meta = response.summary.meta if hasattr(response, "summary") else response.meta
     return int(meta.index)
 
 

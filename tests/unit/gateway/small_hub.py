@@ -386,13 +386,13 @@ class SmallDns:
 
     def __init__(self) -> None:
         self.asked: list[tuple[bytes, str]] = []
-        self.answer = DnsAnswer(b"answer", 7)
+        self.response = DnsAnswer(b"answer", 7)
 
     async def query_for(self, message: bytes, client: str) -> DnsAnswer:
         if not message:
             raise BadRequest("message is no DNS question", field="message")
         self.asked.append((message, client))
-        return self.answer
+        return self.response
 
 
 class SmallRaft:

@@ -91,11 +91,11 @@ async def test_every_answer_is_one_that_is_described(world: World, leader: bool)
                 if path in UNASKED:
                     continue
                 target = re.sub(r"\{\w+\}", name, path) + query
-                answer = await world.ask(method.upper(), target, body)
-                described = operation["responses"].get(str(answer.status))
-                assert described is not None, f"{method} {target} {body!r}: {answer.status} {answer.text}"
-                kind = answer.headers.get("content-type", "").partition(";")[0]
-                assert not answer.body or kind in described["content"], f"{method} {target} {body!r}: {answer.status} {kind}"
+                response = await world.ask(method.upper(), target, body)
+                described = operation["responses"].get(str(response.status))
+                assert described is not None, f"{method} {target} {body!r}: {response.status} {response.text}"
+                kind = response.headers.get("content-type", "").partition(";")[0]
+                assert not response.body or kind in described["content"], f"{method} {target} {body!r}: {response.status} {kind}"
 
 
 async def test_parameters_of_reads_are_described(world: World) -> None:

@@ -17,7 +17,7 @@ from rostra.gossip.swim.timing import LAN
 QUICK = structs.replace(
     LAN, probe_interval_s=30.0, gossip_interval_s=0.01, leave_propagate_delay_s=0.02, broadcast_timeout_s=1.0, query_timeout_mult=3000
 )  # fmt: skip
-"""Quick, but for how long an answer may take: every member of these pools has to find time for it, and nobody is to be thought dead."""
+"""Quick, but for how long a response may take: every member of these pools has to find time for it, and nobody is to be thought dead."""
 
 
 class Pools:

@@ -143,8 +143,8 @@ async def test_a_member_that_restarts_twice_gets_the_next_event_and_query_and_no
 async def test_a_query_ends_when_its_time_is_over(pools: Pools) -> None:
     a = await pools.start("a")
     run = a.query(QueryRequest("load", timeout_s=0.01))
-    assert [answer async for answer in run] == []
-    assert [answer async for answer in run] == []
+    assert [response async for response in run] == []
+    assert [response async for response in run] == []
 
 
 async def test_a_member_that_has_left_refuses_to_send_a_query(pools: Pools) -> None:
@@ -203,7 +203,7 @@ async def test_a_member_with_private_keys_ignores_key_queries(pools: Pools, tmp_
     runs = [b.query(QueryRequest(each.value, encode_serf(KeyRequest(key=key)), timeout_s=0.3, only=["a"])) for each, key in asked]
     async for _ in b.query(QueryRequest("later", wants_acks=True, only=["a"])):
         break
-    assert [answer for run in runs async for answer in run] == []
+    assert [response for run in runs async for response in run] == []
     assert a.keys == storage.load_keys() == (old, new)
     with pytest.raises(Conflict, match="do not travel in gossip"):
         await a.change_keys(KeyOperation.INSTALL, other)
@@ -421,8 +421,8 @@ async def test_garbage_on_both_listeners_is_counted_and_answered_with_nothing(po
         udp.bind(("127.0.0.1", 0))
         udp.sendto(b"\xff garbage", (a.address.host, a.address.port))
         udp.sendto(encode_message(Ping(sequence=9)), (a.address.host, a.address.port))
-        answer = await asyncio.get_running_loop().sock_recv(udp, 65_535)
-    assert any(isinstance(message, Ack) and message.sequence == 9 for message in decode_packet(answer).messages)
+        response = await asyncio.get_running_loop().sock_recv(udp, 65_535)
+    assert any(isinstance(message, Ack) and message.sequence == 9 for message in decode_packet(response).messages)
     assert a.refused() == {"unknown_type": 2}
 
 
@@ -492,9 +492,9 @@ async def test_a_plain_stranger_is_told_that_the_pool_is_encrypted(pools: Pools)
     reader, writer = await asyncio.open_connection(a.address.host, a.address.port)
     writer.write(b"\x00\x80")
     envelope = Envelope(entropy=os.urandom, keyring=Keyring([bytes(16)]))
-    answer = StreamDecoder(envelope, dialled=False).feed(await reader.read())  # sealed: only who has the key reads why
-    assert isinstance(answer, Err)
-    assert "not encrypted" in answer.error
+    response = StreamDecoder(envelope, dialled=False).feed(await reader.read())  # sealed: only who has the key reads why
+    assert isinstance(response, Err)
+    assert "not encrypted" in response.error
     writer.close()
 
 

@@ -28,7 +28,7 @@ NODE = Node("n1", "127.0.0.1")
 
 class Servers:
     """Reader and Writer. ``rules`` are those of each token. ``is_old``: a check of a service always needs the right on the service, as in
-    version 0.4. ``loses_answers``: a write is applied, but the agent does not learn it."""
+    version 0.4. ``loses_responses``: a write is applied, but the agent does not learn it."""
 
     def __init__(self, **rules):
         self.rules = {"": "", **rules}
@@ -36,7 +36,7 @@ class Servers:
         self.book.ok(Registration(NODE, checks=(Check("n1", SERF_HEALTH, "Serf Health Status", HealthStatus.PASSING),)))
         self.is_old = False
         self.is_reachable = True
-        self.loses_answers = False
+        self.loses_responses = False
         self.seen = []
         """What was healthy after each write, also after a refused one."""
 
@@ -87,8 +87,8 @@ class Servers:
                 if check.service_id:
                     writer.require(Resource.SERVICE, Level.WRITE, check.service_name)
         outcome = self.book.do(command).outcome
-        if self.loses_answers:
-            self.is_reachable = self.loses_answers = False
+        if self.loses_responses:
+            self.is_reachable = self.loses_responses = False
             raise UnknownOutcome("no answer")
         if outcome.error is not None:
             raise outcome.error

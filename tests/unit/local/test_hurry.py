@@ -17,15 +17,15 @@ def hurried(count, interval_s):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(("count", "answer_s"), [(2000, 0.01), (300, 0.04), (500, 0.0)])
-def test_no_request_waits_a_second_and_the_rate_stays_low(count, answer_s):
+@pytest.mark.parametrize(("count", "response_s"), [(2000, 0.01), (300, 0.04), (500, 0.0)])
+def test_no_request_waits_a_second_and_the_rate_stays_low(count, response_s):
     schedule, waiting, free_at, starts = hurried(count, 60), deque(), 0, []
     for step in range(12_000):
         now = step / 200
         while waiting and waiting[0][0] <= now:
             schedule.ended(waiting.popleft()[1], now)
         for check in schedule.due(now):
-            free_at = max(free_at, now) + answer_s
+            free_at = max(free_at, now) + response_s
             waiting.append((free_at, check))
             starts.append((now, check))
         assert free_at - now < 1

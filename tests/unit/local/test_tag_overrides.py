@@ -61,7 +61,7 @@ async def test_tags_that_wait_are_not_lost(servers, delay):
 @in_virtual_time
 async def test_a_write_without_an_answer_is_no_override(servers):
     async with running(servers, register("replica")) as agent:
-        servers.loses_answers = True
+        servers.loses_responses = True
         await agent.change(register("primary"))
         await agent.change(register("replica"))
         assert await settled(servers, agent) == "replica"

@@ -150,7 +150,7 @@ async def test_random_reloads_with_lost_responses(servers, seed):
     async with running(servers) as agent:
         for _ in range(40):
             before, servers.seen = servers.healthy(), []
-            servers.loses_answers = rng.random() < 0.3
+            servers.loses_responses = rng.random() < 0.3
             agent.state.define(random_files(rng), 0.0)
             for check_id in agent.state.checks():
                 if rng.random() < 0.3:

@@ -1,6 +1,6 @@
 """A catalog with a simple inside: one shared log, no index, no ring, and levers to make it lag, stall, break and fall silent.
 
-It serves the real contract, or that of version 0.2, over a socket or within the process, and derives every answer by folding the log.
+It serves the real contract, or that of version 0.2, over a socket or within the process, and derives every response by folding the log.
 ``test_fake_catalog`` compares it with the real catalog.
 """
 
@@ -276,7 +276,7 @@ class FakeCatalog(CatalogStreamServiceServicer):
 
 
 class _Connection:
-    """One stream: the requests come in by a task, the answers go out by a queue."""
+    """One stream: the requests come in by a task, the responses go out by a queue."""
 
     def __init__(self, catalog: FakeCatalog) -> None:
         self.catalog = catalog
@@ -292,7 +292,7 @@ class _Connection:
 
     @property
     def is_used(self) -> bool:
-        """Whether the hub has got a topic or an answer here. One that only tries this catalog has not."""
+        """Whether the hub has got a topic or a response here. One that only tries this catalog has not."""
         return bool(self.topics) or self.has_asked
 
     def with_others(self, first: Any) -> Any:

@@ -31,7 +31,7 @@ WEB = service_topic("web")
 
 
 class Script:
-    """Plays requests against a catalog. ``heard`` has the answers without their indexes, and without the regular contacts."""
+    """Plays requests against a catalog. ``heard`` has the responses without their indexes, and without the regular contacts."""
 
     def __init__(self, channel: aio.Channel) -> None:
         self.heard: list[object] = []

@@ -340,7 +340,7 @@ def test_after_a_denial_of_a_server_that_lags_the_question_waits_until_it_has_ca
 
 
 def test_a_server_that_has_caught_up_since_a_question_is_asked_again(subscriptions: Subscriptions) -> None:
-    """It may have made the answer before that."""
+    """It may have made the response before that."""
     subscriptions.open(CLUSTER)
     web = ask_a_server_that_lags(subscriptions)
     subscriptions.history.reached(Place(50, 1))

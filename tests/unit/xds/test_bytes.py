@@ -1,4 +1,4 @@
-"""The answers are byte for byte those that Envoy's own messages give. They were made once with xds-protos 1.85.0."""
+"""The responses are byte for byte those that Envoy's own messages give. They were made once with xds-protos 1.85.0."""
 
 from __future__ import annotations
 

@@ -29,6 +29,6 @@ One HTML page for every path below ``ui_config.content_path``, and the files tha
 ``runners``      judges whether external nodes have a runner
 ``places``       the coordinates of all nodes
 ``watch``        a list as a stream of events
-``differences``  what changed between two answers
+``differences``  what changed between two responses
 ``events``       the form of the stream
 """

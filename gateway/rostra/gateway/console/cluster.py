@@ -1,6 +1,6 @@
 """Says in plain words how the servers are: how many may fail, and why one is not well. Pure.
 
-Only the leader's autopilot knows that a server is well, and asking it needs ``operator:read``. Without its answer, the state is unknown:
+Only the leader's autopilot knows that a server is well, and asking it needs ``operator:read``. Without its response, the state is unknown:
 gossip can tell that a server is gone, but not that a living one has the log or could win an election. Without a leader, the
 servers' consensus tells who the voters are.
 """
@@ -76,7 +76,7 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip:
 
 
 def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led: bool, shows_servers: bool) -> Fields:
-    """The cluster without an answer of its leader. ``is_led``: a leader is known. The numbers that only the leader knows are 0."""
+    """The cluster without a response of its leader. ``is_led``: a leader is known. The numbers that only the leader knows are 0."""
     present = [server for server in servers if server.status is not MemberStatus.LEFT]
     rows = [_member(server, is_expired=server.name in expired) for server in present] if shows_servers else []
     on_etcd = are_on_etcd(servers)

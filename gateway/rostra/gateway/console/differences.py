@@ -1,4 +1,4 @@
-"""What changed between two answers of a list, so that a page receives only that. Pure."""
+"""What changed between two responses of a list, so that a page receives only that. Pure."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def differs(before: Fields, after: Fields) -> bool:
 def difference(before: Fields, after: Fields, key: RowKey) -> dict[str, Any]:
     """``top`` has the changed fields besides ``rows``, ``set`` the new and changed rows by key, ``gone`` the keys of the others. ``order``
     has the keys of all rows, and is left out if the remaining rows are in the same order."""
-    old, new = ({key(row): row for row in answer["rows"]} for answer in (before, after))
+    old, new = ({key(row): row for row in response["rows"]} for response in (before, after))
     found = {
         "top": {name: value for name, value in after.items() if name != "rows" and before.get(name) != value},
         "set": {name: row for name, row in new.items() if old.get(name) != row},

@@ -23,9 +23,9 @@ from rostra.gateway.console.places import Places
 from rostra.gateway.console.situation import Situation
 from rostra.gateway.console.status import Status
 from rostra.gateway.console.watch import Watches
-from rostra.gateway.http.answer import VARY, Answer, Header, StreamedAnswer
 from rostra.gateway.http.compression import GZIP, accepts_gzip
 from rostra.gateway.http.request import Parameters, Request
+from rostra.gateway.http.response import VARY, Header, HttpResponse, StreamedResponse
 from rostra.gateway.traffic import STEP_S
 
 EVENT_STREAM: Final = "text/event-stream"
@@ -36,7 +36,7 @@ STREAM_HEADERS: Final[tuple[Header, ...]] = (
     (b"X-Accel-Buffering", b"no"),  # nginx would collect the events
 )
 SHARED: Final = ("dc", "q", "state", "tag", "sort", "after", "limit", "service", "node", "id", "since", "until", "last", "kind", "before")
-"""The parameters that decide about the answer of a list, besides the permissions of the token."""
+"""The parameters that decide about the response of a list, besides the permissions of the token."""
 SHOWN: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.SERVICE, Resource.SESSION)
 DESCRIPTIONS: Final = {
     "q": "Text that a row must contain in its name, address, tags or metadata, ignoring case.",
@@ -121,10 +121,10 @@ class ConsoleEndpoints(Subject):
             route("/v1/console/rights", "Lists the resources to which the token has any read access.",
                   self.permissions, (*services, SEE_KEYS, SEE_SESSIONS, operator), ("dc",)),
             route("/v1/console/watch", "Streams a list and its changes, as server-sent events.", self.watch,
-                  (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *SHARED), needs_one_of=("list",), answers=(EVENT_STREAM,)),
+                  (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *SHARED), needs_one_of=("list",), responses=(EVENT_STREAM,)),
         ]  # fmt: skip
 
-    async def permissions(self, request: Request) -> Answer:
+    async def permissions(self, request: Request) -> HttpResponse:
         """Answers from the token's rules alone, so the menu of the console does not wait for the leader."""
         if (other := self._other(request)) and self._backends.datacenters.is_link(other):
             return self._json(request, {"readable": [each for each in readable_by(request) if each in ("node", "service")], "link": True})
@@ -137,7 +137,7 @@ class ConsoleEndpoints(Subject):
         hidden = hidden_from(request, agent=self._settings.node_name)
         return {"step_ms": STEP_S * 1000, "steps": None if hidden else self._traffic.steps(), "hidden": hidden}
 
-    async def watch(self, request: Request) -> StreamedAnswer:
+    async def watch(self, request: Request) -> StreamedResponse:
         """Streams one of the lists. A mistake in its parameters is answered as by the list itself."""
         name = request.parameters.get("list")
         source = self._watched.get(name)
@@ -151,13 +151,13 @@ class ConsoleEndpoints(Subject):
         question = name, _shared(request.parameters), caller.visible_set(*SHOWN), listable, sees_authors, unchecked
         events = await self._watches.stream(name, question, partial(source, request), request.permissions)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
-            return StreamedAnswer((GZIP, *STREAM_HEADERS), gzipped(events))
-        return StreamedAnswer(STREAM_HEADERS, plain(events))
+            return StreamedResponse((GZIP, *STREAM_HEADERS), gzipped(events))
+        return StreamedResponse(STREAM_HEADERS, plain(events))
 
     def _show(self, source: Source) -> Handler:
         """The endpoint that shows the result of ``source`` as JSON."""
 
-        async def show(request: Request) -> Answer:
+        async def show(request: Request) -> HttpResponse:
             fields = await source(request, AT_ONCE)
             return self._json(request, fields, filter_headers(fields["hidden"]))
 

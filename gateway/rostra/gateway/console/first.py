@@ -1,4 +1,4 @@
-"""What a page of the web console needs first: its module and a list. The agent sends the answer with the page, which saves a round trip.
+"""What a page of the web console needs first: its module and a list. The agent sends the response with the page, which saves a round trip.
 
 ``static/routes.js`` and the modules in ``static/pages`` decide the same in the browser. Where they differ, the page asks itself.
 """

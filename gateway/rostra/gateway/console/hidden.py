@@ -1,6 +1,6 @@
-"""What the permissions of a token may hide in an answer of the console.
+"""What the permissions of a token may hide in a response of the console.
 
-The rules of the token decide, not the data. So an answer does not reveal whether anything is hidden, and needs nothing of the servers.
+The rules of the token decide, not the data. So a response does not reveal whether anything is hidden, and needs nothing of the servers.
 """
 
 from __future__ import annotations
@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.common.access.levels import Level, Resource
-from rostra.gateway.http.answer import FILTERED, Header
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import FILTERED, Header
 
 
 def hidden_from(request: Request, **names: str) -> list[str]:
     """Returns the resources that the token may not read completely, for the field ``hidden``. Each argument is a resource on which the
-    answer depends, with the one name that matters; empty: all names."""
+    response depends, with the one name that matters; empty: all names."""
     caller = request.permissions.caller
 
     def may_read(resource: Resource, name: str) -> bool:

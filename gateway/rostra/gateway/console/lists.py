@@ -1,6 +1,6 @@
 """Asks the servers for the lists of the console. Each method takes the parameters of its endpoint, and returns the fields of the JSON.
 
-The servers are asked for their present state (``STALE``), because the console must also show a cluster without a leader. Each answer
+The servers are asked for their present state (``STALE``), because the console must also show a cluster without a leader. Each response
 says what limits it: ``known_leader`` is false if it may be old, and ``hidden`` names the resources of which the token may not read all.
 """
 
@@ -27,12 +27,12 @@ from rostra.gateway.console import parameters as read
 from rostra.gateway.console.dns import dns_service, why_closed
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields, answer_fields
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpError
 from rostra.v1 import console_pb2 as console
 from rostra.v1 import dns_pb2
 
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 AT_ONCE: Final = ReadOptions(Consistency.STALE)
 EXPLAIN_S: Final = 1.0
@@ -97,8 +97,8 @@ class Lists:
     async def locks(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """``next`` is escaped, because a key may be any bytes."""
         wanted = read.locks(request.parameters)
-        answer = await self._message(request, lambda client: client.list_locks(wanted, options))
-        return {**await _fields(request, answer, key="", session=""), "next": quote(answer.next)}
+        response = await self._message(request, lambda client: client.list_locks(wanted, options))
+        return {**await _fields(request, response, key="", session=""), "next": quote(response.next)}
 
     async def find(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         text, limit = read.required(request.parameters, "q"), read.limit(request.parameters, read.MAX_HITS)
@@ -111,7 +111,7 @@ class Lists:
     async def _ask(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]], **names: str) -> Fields:
         return await _fields(request, await self._message(request, call), **names)
 
-    async def _message(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Answer]]) -> Answer:
+    async def _message(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Response]]) -> Response:
         try:
             return await call(self._data.of(self.elsewhere(request)))
         except BadRequest as error:
@@ -142,12 +142,12 @@ class Lists:
             row["dns"] = None
             wanted[row["service"]].append((row["node"], row["id"]))
         some = itertools.islice(wanted.items(), MAX_EXPLAINED)
-        answers = await asyncio.gather(*(self._explanation(*asked, self.elsewhere(request)) for asked in some))
-        found = {(each.instance.node, each.instance.id): each for answer in answers for each in answer.explanations}
+        responses = await asyncio.gather(*(self._explanation(*asked, self.elsewhere(request)) for asked in some))
+        found = {(each.instance.node, each.instance.id): each for response in responses for each in response.explanations}
         for row in rows:
             if (each := found.get((row["node"], row["id"]))) is not None:
                 row["dns"] = {"answered": each.answered, "reason": each.reason, "detail": each.detail}
-        whole = answers[0] if service and answers else dns_pb2.ExplainResponse()
+        whole = responses[0] if service and responses else dns_pb2.ExplainResponse()
         return {"dns_service": state, "dns_name": whole.name, "dns_ttl_s": whole.ttl_s, "dns_answered": whole.answered}
 
     async def _verify(self, name: str, rows: Sequence[Fields]) -> Fields:
@@ -168,8 +168,8 @@ class Lists:
             return dns_pb2.ExplainResponse()
 
 
-async def _fields(request: Request, answer: Message, **names: str) -> Fields:
+async def _fields(request: Request, response: Message, **names: str) -> Fields:
     """The fields of the JSON. ``names`` are those of ``hidden_from``. Only the servers know whether listing keys needs its own right."""
-    fields = await answer_fields(answer)
+    fields = await answer_fields(response)
     unlisted = ["key"] if fields.pop("hides_keys", False) else []
     return {**fields, "hidden": sorted({*hidden_from(request, **names), *unlisted})}

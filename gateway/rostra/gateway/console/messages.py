@@ -19,12 +19,12 @@ Converter: TypeAlias = Callable[[Any], Any]
 _UNSPECIFIED: Final = "UNSPECIFIED"
 
 
-async def answer_fields(answer: Message) -> Fields:
-    """The fields of an answer. Those of ``summary`` are at the top, and so are ``index`` and ``known_leader`` of ``meta``. The rows are
+async def answer_fields(response: Message) -> Fields:
+    """The fields of a response. Those of ``summary`` are at the top, and so are ``index`` and ``known_leader`` of ``meta``. The rows are
     converted in slices, because a thousand of them take longer than the loop may be blocked."""
     fields: Fields = {}
-    for name, convert in _converters(answer.DESCRIPTOR):
-        value = getattr(answer, name)
+    for name, convert in _converters(response.DESCRIPTOR):
+        value = getattr(response, name)
         if name == "rows":
             fields[name] = [fields_of(row) async for row in in_slices(value, await begin_request())]
         else:

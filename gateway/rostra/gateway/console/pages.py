@@ -21,16 +21,16 @@ from rostra.gateway.console.events import Event, gzipped, plain
 from rostra.gateway.console.first import Question, first_question
 from rostra.gateway.console.modules import COMMON, MAIN
 from rostra.gateway.console.shell import HEAD, body
-from rostra.gateway.http.answer import VARY, Answer, Header, StreamedAnswer, text_answer
 from rostra.gateway.http.browsers import WebPages
 from rostra.gateway.http.compression import GZIP, MIN_BYTES, accepts_gzip
+from rostra.gateway.http.response import VARY, Header, HttpResponse, StreamedResponse, text_response
 from rostra.gateway.settings import GatewaySettings
 from rostra.version import VERSION
 
 log = logging.getLogger("rostra.gateway.http")
 
-FIRST_ANSWER_S: Final = 0.5
-"""How long a page waits for the answer that it contains. Without it, the page shows its head and asks itself."""
+FIRST_RESPONSE_S: Final = 0.5
+"""How long a page waits for the response that it contains. Without it, the page shows its head and asks itself."""
 DEPTH_MAX: Final = 1000
 """Slashes in a path below the console. Each one makes the relative addresses in the page longer."""
 POLICY: Final = (
@@ -53,7 +53,7 @@ OFF: Final = (
 )
 
 
-Ask: TypeAlias = Callable[[str, str], Awaitable[Answer | StreamedAnswer | None]]
+Ask: TypeAlias = Callable[[str, str], Awaitable[HttpResponse | StreamedResponse | None]]
 """Answers a path and a query as for a client without a token. None if the path is not served."""
 
 
@@ -74,8 +74,10 @@ class Console:
         self._assets: Assets | None = None
         self._assets_lock = asyncio.Lock()
 
-    async def answer(self, method: str, raw_path: bytes, query: bytes, headers: Mapping[str, str]) -> Answer | StreamedAnswer | None:
-        """The answer for a path as the client wrote it. None if the path does not belong to the console."""
+    async def answer(
+        self, method: str, raw_path: bytes, query: bytes, headers: Mapping[str, str]
+    ) -> HttpResponse | StreamedResponse | None:
+        """The response for a path as the client wrote it. None if the path does not belong to the console."""
         if raw_path == b"/":
             wants_page = self._is_on and method == "GET" and "text/html" in headers.get("accept", "")
             return _moved(self._path[1:]) if wants_page else None
@@ -83,9 +85,9 @@ class Console:
         if not is_directory and not raw_path.startswith(self._path):
             return None
         if not self._is_on:
-            return text_answer(404, OFF)
+            return text_response(404, OFF)
         if method not in ("GET", "HEAD"):
-            return text_answer(405, f"method {method} not allowed", ((b"Allow", b"GET,HEAD"),))
+            return text_response(405, f"method {method} not allowed", ((b"Allow", b"GET,HEAD"),))
         if is_directory:
             return _moved(raw_path.rpartition(b"/")[2] + b"/")
         below = raw_path[len(self._path) :].decode("latin-1")
@@ -104,14 +106,14 @@ class Console:
                     self._assets = await on_disk(Assets)
             return self._assets
 
-    async def _page(self, below: str, query: str, encodings: str) -> Answer | StreamedAnswer:
+    async def _page(self, below: str, query: str, encodings: str) -> HttpResponse | StreamedResponse:
         depth = below.count("/")
         if depth > DEPTH_MAX:
-            return text_answer(414, f"The path has more than {DEPTH_MAX} slashes")
+            return text_response(414, f"The path has more than {DEPTH_MAX} slashes")
         base = "../" * depth or "./"
         api = base + "../" * (self._path.count(b"/") - 1)
         question = first_question(below, query, self._settings.datacenter)
-        asking = asyncio.create_task(self._first_answer(question), name="console: page")
+        asking = asyncio.create_task(self._first_response(question), name="console: page")
         assets = await self._made_assets()
         metrics.PAGES.inc()
         scripts = [assets.inline[name] for name in (COMMON, question.module, MAIN) if name]
@@ -123,34 +125,34 @@ class Console:
 
         headers = (HTML, VARY, FRESH, *_safe(scripts, [assets.inline[STYLE]]))
         if accepts_gzip(encodings):
-            return StreamedAnswer((GZIP, *headers), gzipped(parts()), has_end=True)
-        return StreamedAnswer(headers, plain(parts()), has_end=True)
+            return StreamedResponse((GZIP, *headers), gzipped(parts()), has_end=True)
+        return StreamedResponse(headers, plain(parts()), has_end=True)
 
-    async def _first_answer(self, question: Question) -> bytes:
-        """The question and its answer as JSON. Empty if there is no answer within ``FIRST_ANSWER_S``: then the page asks itself. The agent
-        goes on with the answer meanwhile."""
+    async def _first_response(self, question: Question) -> bytes:
+        """The question and its response as JSON. Empty if there is no response within ``FIRST_RESPONSE_S``: then the page asks itself. The
+        agent goes on with the response meanwhile."""
         if not question.list:
             return b""
         asking = asyncio.create_task(self._answer_to(question), name="console: first answer")
         self._asking.add(asking)
         asking.add_done_callback(self._asking.discard)
-        done, _ = await asyncio.wait((asking,), timeout=FIRST_ANSWER_S)
+        done, _ = await asyncio.wait((asking,), timeout=FIRST_RESPONSE_S)
         if not done:
-            metrics.LATE_ANSWERS.inc()
+            metrics.LATE_RESPONSES.inc()
             return b""
         return asking.result()
 
     async def _answer_to(self, question: Question) -> bytes:
         try:
-            answer = await self._ask(question.path, question.query)
+            response = await self._ask(question.path, question.query)
         except RostraError:
             return b""  # the page gets the same error, and shows the reason
         except Exception:
             log.exception("request failed", extra={"method": "GET", "path": question.path})
             return b""
-        if not isinstance(answer, Answer) or answer.status != 200:
+        if not isinstance(response, HttpResponse) or response.status != 200:
             return b""
-        return msgspec.json.encode({"path": f"{question.path}?{question.query}", "answer": msgspec.Raw(answer.body)})
+        return msgspec.json.encode({"path": f"{question.path}?{question.query}", "answer": msgspec.Raw(response.body)})
 
     def _shown_settings(self) -> dict[str, Any]:
         settings = self._settings
@@ -175,20 +177,20 @@ def _safe(scripts: Sequence[Inline] = (), styles: Sequence[Inline] = ()) -> tupl
     return (b"Content-Security-Policy", POLICY % tuple(allowed)), *_SAFE
 
 
-def _file(assets: Assets, version: str, name: str, headers: Mapping[str, str]) -> Answer:
+def _file(assets: Assets, version: str, name: str, headers: Mapping[str, str]) -> HttpResponse:
     """A file. During an upgrade, a page of another version may ask for a script, which would not fit. So the page is loaded again."""
     asset = assets.files.get(name)
     if asset is not None and version != assets.hash and name.endswith(SCRIPT):
         asset = LOAD_AGAIN
     if asset is None:
-        return text_answer(404, "The web console has no such file", (FRESH,))
+        return text_response(404, "The web console has no such file", (FRESH,))
     caching = FOR_EVER if version == assets.hash else FRESH
     kept = ((b"Content-Type", asset.media_type), VARY, caching, *_safe())
     if len(asset.body) >= MIN_BYTES and accepts_gzip(headers.get("accept-encoding", "")):
-        return Answer(200, (GZIP, *kept), asset.gzipped)
-    return Answer(200, kept, asset.body)
+        return HttpResponse(200, (GZIP, *kept), asset.gzipped)
+    return HttpResponse(200, kept, asset.body)
 
 
-def _moved(location: bytes) -> Answer:
+def _moved(location: bytes) -> HttpResponse:
     """A redirect to a relative address, which holds behind every proxy."""
-    return Answer(302, ((b"Location", location), (b"Vary", b"Accept")))
+    return HttpResponse(302, ((b"Location", location), (b"Vary", b"Accept")))

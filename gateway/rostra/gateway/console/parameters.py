@@ -8,8 +8,8 @@ from typing import Final
 from urllib.parse import unquote_to_bytes
 
 from rostra.common.text.durations import parse_duration
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.request import Parameters
+from rostra.gateway.http.response import HttpError
 from rostra.v1 import console_pb2 as console
 
 MAX_ROWS: Final = 1000
@@ -106,7 +106,7 @@ def history(parameters: Parameters) -> console.GetServiceHistoryRequest:
 
 
 def locks(parameters: Parameters) -> console.ListLocksRequest:
-    """Which locks are wanted. ``after`` is the ``next`` of an answer."""
+    """Which locks are wanted. ``after`` is the ``next`` of a response."""
     return console.ListLocksRequest(query=parameters.get("q"), after=unquote_to_bytes(parameters.get("after")), limit=limit(parameters))
 
 

@@ -20,10 +20,10 @@ from rostra.gateway.api.base.remote_datacenters import no_path
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.hidden import filter_headers, hidden_from
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.render import render_encoded
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpResponse
 from rostra.views.reader import Reader
 
 ZONE_KEYS: Final = ("zone", "availability_zone", "region")
@@ -49,7 +49,7 @@ class Places(Subject):
         super().__init__(context)
         self._nodes = nodes
 
-    async def coordinates(self, request: Request) -> Answer:
+    async def coordinates(self, request: Request) -> HttpResponse:
         """The nodes that have a coordinate and that the token may see, in order of name."""
         datacenter, caller = self._other(request), request.permissions.caller
         coordinates, states, reader = await (self._elsewhere(datacenter) if datacenter else self._here())

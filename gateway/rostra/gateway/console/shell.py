@@ -1,7 +1,7 @@
 """The HTML page of the web console. It is nearly empty: the modules in ``static`` fill it.
 
-It contains all that the browser needs to show it: the stylesheet, the scripts and the first answer. So nothing of it can be lost or come
-late, and the browser compiles the scripts while the agent still looks for the answer. Scripts of modules run when the page is complete.
+It contains all that the browser needs to show it: the stylesheet, the scripts and the first response. So nothing of it can be lost or come
+late, and the browser compiles the scripts while the agent still looks for the response. Scripts of modules run when the page is complete.
 
 All addresses in it are relative, because only the browser knows the prefix that a proxy adds to the path. ``base`` leads to the directory
 of the console, and ``api`` to the directory that contains ``v1/``.
@@ -36,7 +36,7 @@ _BODY: Final = """<link rel="icon" href="{assets}icon.png">
 
 
 def body(base: str, api: str, version: str, settings: Mapping[str, Any], first: bytes = b"") -> Event:
-    """The rest of the page. ``version`` is the hash of the assets. ``first`` is the JSON of the first answer, if it is known already."""
+    """The rest of the page. ``version`` is the hash of the assets. ``first`` is the JSON of the first response, if it is known already."""
     assets = f"{base}assets/{version}/"
     text = _BODY.format(
         assets=assets,

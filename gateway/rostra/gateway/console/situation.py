@@ -26,7 +26,7 @@ from rostra.gateway.console.role_reports import RoleReports
 from rostra.gateway.console.roles import NoReport, Report, split_processes, with_roles
 from rostra.gateway.http.request import Request
 
-ANSWER_S: Final = 2.0
+RESPONSE_S: Final = 2.0
 """How long the leader and gossip are waited for. Then what they know is shown as unknown."""
 
 
@@ -78,7 +78,7 @@ class Situation(Subject):
             return []
         servers = [each for each in self._here(request, members)[1] if each.status is MemberStatus.ALIVE]
         addresses = {each.name: server_address(each) for each in servers if each.name != self._settings.node_name}
-        return split_processes(await self._role_reports.latest(addresses, refresh_s=ANSWER_S))
+        return split_processes(await self._role_reports.latest(addresses, refresh_s=RESPONSE_S))
 
     async def cluster_of(self, request: Request, members: Sequence[Member] | None, *, names_missing: bool = False) -> Fields:
         """``cluster``, for a result of ``members``. ``names_missing``: without a leader, any caller learns which voters are missing."""
@@ -110,7 +110,7 @@ class Situation(Subject):
         if not datacenter and not self._backends.reader.contact.known_leader:
             return None
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 return await self._backends.catalog.of(datacenter).get_autopilot()
         except NoPath as error:
             raise no_path() from error
@@ -126,7 +126,7 @@ class Situation(Subject):
         if self._lists.elsewhere(request):
             return None
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 return (await self._backends.gossip.list_members())[0]
         except (RostraError, TimeoutError):
             return None

@@ -30,7 +30,7 @@ from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.runners import of_agentless, of_runners, of_unrun
-from rostra.gateway.console.situation import ANSWER_S, Situation, visible
+from rostra.gateway.console.situation import RESPONSE_S, Situation, visible
 from rostra.gateway.console.split_servers import of_disks, of_older_agents
 from rostra.gateway.console.troubles import Sight, has_lost_cluster, of_refusal, of_troubles
 from rostra.gateway.console.verdicts import OwnToken, Verdict
@@ -38,7 +38,7 @@ from rostra.gateway.http.request import Request
 from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 
-VERDICT_S: Final = 2 * ANSWER_S + 1
+VERDICT_S: Final = 2 * RESPONSE_S + 1
 """For one verdict. That of the servers waits for gossip, and then for the leader."""
 _JUDGED: Final = ("troubles", "disk")
 """The fields of a process that only the verdicts show."""
@@ -106,7 +106,7 @@ class Status(Subject):
         if self._backends.acl is None or not (self._settings.is_secure_cluster and may_ask and self._backends.reader.contact.known_leader):
             return None
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 found = await self._backends.acl.admitted_nodes(only_edges=True)
         except (RostraError, TimeoutError):
             return None
@@ -120,7 +120,7 @@ class Status(Subject):
         if "agent" in hidden:
             return None
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 pool = (await self._backends.gossip.get_status()).pools.get(LAN)
         except (RostraError, TimeoutError):
             return None
@@ -140,12 +140,12 @@ class Status(Subject):
         if request.permissions is UNCHECKED or not self._backends.reader.contact.known_leader:
             return {}
         try:
-            (view,) = (await self._backends.reader.read(request.permissions.see((RUNNERS,)), Consistency.STALE, timeout_s=ANSWER_S)).views
+            (view,) = (await self._backends.reader.read(request.permissions.see((RUNNERS,)), Consistency.STALE, timeout_s=RESPONSE_S)).views
         except RostraError:
             return {"external": verdicts.unanswered("no server has listed the check runners")}
         runners = of_runners([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 unrun = await self._backends.console.of("").count_unrun_checks(ReadOptions(consistency=Consistency.STALE))
         except Unsupported:
             return {
@@ -216,7 +216,7 @@ class Status(Subject):
     async def _recovery_mark(self) -> RecoveryMark | None:
         """None if no server tells it in time."""
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 return await self._backends.secrets.recovery_mark()
         except (RostraError, TimeoutError):
             return None

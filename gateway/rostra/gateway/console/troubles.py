@@ -62,7 +62,7 @@ def of_refusal(processes: Sequence[NodeProcess]) -> Verdict | None:
 
 
 def has_lost_cluster(members: Iterable[Member]) -> bool:
-    """Whether a living one of the ``members`` reports ``LOST_CLUSTER``. Then the answers of every node lack the data."""
+    """Whether a living one of the ``members`` reports ``LOST_CLUSTER``. Then the responses of every node lack the data."""
     return any(each.kind == LOST_CLUSTER for member in members if member.status is MemberStatus.ALIVE for each in troubles_in(member.tags))
 
 

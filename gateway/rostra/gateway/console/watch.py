@@ -3,7 +3,7 @@
 Streams with the same question and the same permissions share one ``Watched``. One of its readers asks the servers and waits for a change,
 and the others wait for that reader. So a question costs the same for one reader as for many, and nothing runs without readers.
 
-No events are queued. A reader that missed one, because its client reads slowly, gets the whole answer next.
+No events are queued. A reader that missed one, because its client reads slowly, gets the whole response next.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ log = logging.getLogger("rostra.gateway.http")
 
 MAX_STREAMS: Final = 100
 MIN_PAUSE_S: Final = 0.25
-"""Between an answer of the servers and the next question, and so at least between two events."""
+"""Between a response of the servers and the next question, and so at least between two events."""
 COMMENT_S: Final = 15.0
 """Time without an event after which a comment is sent, so that proxies keep the connection."""
 PATIENCE_S: Final = 10.0
@@ -49,7 +49,7 @@ class Watched:
         """Ends all readers at once: each would otherwise find out for itself, after the hold time."""
         self._key = ROW_KEYS.get(name)
         self._patience_s = SHORT_PATIENCE_S if name in LOOKED_AT else PATIENCE_S
-        self._answer: Fields = {}
+        self._response: Fields = {}
         self._whole: Event | None = None
         self._change: Event | None = None
         self._turn = asyncio.Lock()
@@ -65,13 +65,13 @@ class Watched:
                 if self.failure is not None:
                     raise self.failure
                 await asyncio.sleep(self._next_at - clock())
-                answer = await self._ask(ask)
+                response = await self._ask(ask)
                 self._next_at = clock() + MIN_PAUSE_S
-                self._take(answer)
+                self._take(response)
 
     async def _ask(self, ask: Ask) -> Fields:
         try:
-            return await ask(ReadOptions(Consistency.STALE, self._answer.get("index", 0), self._patience_s))
+            return await ask(ReadOptions(Consistency.STALE, self._response.get("index", 0), self._patience_s))
         except PermissionDenied:
             raise  # concerns only the token of this reader
         except RostraError as error:
@@ -83,16 +83,16 @@ class Watched:
         if self._change is not None and seen == self.version - 1:
             return self._change
         if self._whole is None:
-            self._whole = json_event("all", self._answer)
+            self._whole = json_event("all", self._response)
         return self._whole
 
-    def _take(self, answer: Fields) -> None:
-        before, self._answer = self._answer, answer
-        if not differs(before, answer):
+    def _take(self, response: Fields) -> None:
+        before, self._response = self._response, response
+        if not differs(before, response):
             return
         self.version += 1
         self._whole = None
-        self._change = json_event("change", difference(before, answer, self._key)) if before and self._key else None
+        self._change = json_event("change", difference(before, response, self._key)) if before and self._key else None
 
 
 class Watches:
@@ -103,7 +103,7 @@ class Watches:
         self._watched: WeakValueDictionary[object, Watched] = WeakValueDictionary()
 
     async def stream(self, name: str, question: object, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
-        """Returns the events of the list with this name as soon as the first answer is there. Equal questions must have equal answers.
+        """Returns the events of the list with this name as soon as the first response is there. Equal questions must have equal answers.
         Raises ``Busy`` if there are too many streams."""
         self._check_limit()
         watched = self._watched.get(question)

@@ -112,7 +112,7 @@ class _Places:
 
 
 class _Stream:
-    """A call that begins when its answers are read. Requests wait until then."""
+    """A call that begins when its responses are read. Requests wait until then."""
 
     def __init__(self, channel: ServerChannel, begin: Any) -> None:
         self._channel = channel
@@ -136,8 +136,8 @@ class _Stream:
         async with self._channel.admit_stream() as connection:
             self._call = self._begin(connection.upstream.channel)
             self._has_begun.set()
-            while (answer := await connection.follow(self._call.read(), Reason.BEHIND)) is not aio.EOF:
-                yield answer
+            while (response := await connection.follow(self._call.read(), Reason.BEHIND)) is not aio.EOF:
+                yield response
 
 
 @contextmanager

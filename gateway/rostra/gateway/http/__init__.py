@@ -5,5 +5,5 @@
 ``request``   a parsed request, and the common parameters; ``request_token`` finds its token
 ``bodies``    decodes the JSON body of a write; ``charsets`` converts one that is not UTF-8
 ``render``    answers with JSON; ``encoding`` is JSON as Consul writes it
-``answer``    an answer, and its bytes; ``compression`` is gzip
+``response``    a response, and its bytes; ``compression`` is gzip
 """

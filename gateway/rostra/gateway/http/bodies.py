@@ -18,8 +18,8 @@ import msgspec
 
 from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, Count
 from rostra.errors import BadRequest
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.charsets import REPLACEMENT, in_utf8, without_double_bytes
+from rostra.gateway.http.response import HttpError
 
 
 class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):

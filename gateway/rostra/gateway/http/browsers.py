@@ -1,15 +1,15 @@
 """Restricts requests from web pages. The API has no login, and a page from any author may run in a browser that can reach the agent.
 
-A page of another site can make a browser send requests here, but cannot read the answers. *DNS rebinding* circumvents that: the name of the
-page is changed to point to the agent's address, so that the browser treats both as one site. Then only ``Host`` shows the difference. The
-first matching row applies::
+A page of another site can make a browser send requests here, but cannot read the responses. *DNS rebinding* circumvents that: the name of
+the page is changed to point to the agent's address, so that the browser treats both as one site. Then only ``Host`` shows the difference.
+The first matching row applies::
 
     a request                                                             may read  may write
     without Origin, Sec-Fetch-Site and Accept-Language: from a program    yes       yes
     without the first two, and neither GET nor HEAD: from a program       yes       yes
     from a page, or to a host, of http_config.web_origins                 yes       yes
     with "Sec-Fetch-Site: same-origin", or "none"                         yes       yes
-    with another Sec-Fetch-Site: the browser hides the answer             yes       no
+    with another Sec-Fetch-Site: the browser hides the response             yes       no
     over plain HTTP, to a name that an attacker's DNS may serve           no        no
     without Origin, or with one that has the host and port of Host        yes       yes
     with another Origin, or "null"                                        yes       no

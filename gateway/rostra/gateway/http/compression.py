@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from typing import Final
 
-from rostra.gateway.http.answer import Answer, Header
+from rostra.gateway.http.response import Header, HttpResponse
 
 MIN_BYTES: Final = 1024
 """Smaller bodies fit into one packet and are not compressed. Consul compresses everything."""
@@ -64,19 +64,19 @@ def part(text: bytes, level: int = _LEVEL) -> bytes:
 
 
 def is_worth_it(headers: Sequence[Header], body: bytes) -> bool:
-    """Whether to compress an answer for a client that accepts it."""
+    """Whether to compress a response for a client that accepts it."""
     return len(body) >= MIN_BYTES and not any(name == b"Content-Encoding" for name, _ in headers)
 
 
-def compressed_now(answer: Answer) -> Answer:
-    """The answer with its body compressed."""
-    return Answer(answer.status, (GZIP, *answer.headers), compress(answer.body))
+def compressed_now(response: HttpResponse) -> HttpResponse:
+    """The response with its body compressed."""
+    return HttpResponse(response.status, (GZIP, *response.headers), compress(response.body))
 
 
-async def compressed(answer: Answer) -> Answer:
-    """The answer, compressed if ``is_worth_it``."""
-    if not is_worth_it(answer.headers, answer.body):
-        return answer
-    if len(answer.body) < LARGE_BYTES:
-        return compressed_now(answer)
-    return await asyncio.get_running_loop().run_in_executor(_THREAD, compressed_now, answer)
+async def compressed(response: HttpResponse) -> HttpResponse:
+    """The response, compressed if ``is_worth_it``."""
+    if not is_worth_it(response.headers, response.body):
+        return response
+    if len(response.body) < LARGE_BYTES:
+        return compressed_now(response)
+    return await asyncio.get_running_loop().run_in_executor(_THREAD, compressed_now, response)

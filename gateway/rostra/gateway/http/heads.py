@@ -28,7 +28,7 @@ BAD_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2}).{0,2}", re.DOTALL)
 
 
 class Refused(Exception):
-    """Ends the connection with an answer. ``why`` is the label in the metrics."""
+    """Ends the connection with a response. ``why`` is the label in the metrics."""
 
     def __init__(self, why: str, status: int, text: str) -> None:
         super().__init__(text)
@@ -36,7 +36,7 @@ class Refused(Exception):
         self.headers: Mapping[str, str] = {}
 
     def of(self, headers: Mapping[str, str]) -> Refused:
-        """Adds the headers of the request, so that the answer has its ID."""
+        """Adds the headers of the request, so that the response has its ID."""
         self.headers = headers
         return self
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.gateway.http.answer import Answer, Header, HttpError, json_answer
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import Header, HttpError, HttpResponse, json_response
 from rostra.gateway.settings import GatewaySettings
 
 
@@ -18,12 +18,12 @@ def required(name: str, what: str) -> str:
 
 
 def is_pretty(request: Request, settings: GatewaySettings) -> bool:
-    """Whether to indent the answer: with ``?pretty``, whatever its value, and always in a development agent."""
+    """Whether to indent the response: with ``?pretty``, whatever its value, and always in a development agent."""
     return settings.pretty or "pretty" in request.parameters
 
 
 def render_encoded(
     request: Request, body: bytes, settings: GatewaySettings, *, status: int = 200, headers: Sequence[Header] = ()
-) -> Answer:
-    """An answer with a body that is JSON on one line already."""
-    return json_answer(indent_json(body) if is_pretty(request, settings) else body, status=status, headers=headers)
+) -> HttpResponse:
+    """A response with a body that is JSON on one line already."""
+    return json_response(indent_json(body) if is_pretty(request, settings) else body, status=status, headers=headers)

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.text.durations import parse_duration
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.heads import BAD_ESCAPE
+from rostra.gateway.http.response import HttpError
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
 
 MAX_INDEX: Final = 2**64 - 1
@@ -218,7 +218,7 @@ _PARTITION: Final = '"{}" - Partitions are a Consul Enterprise feature'
 
 def check_partition(request: Request) -> None:
     """Refuses a request for another partition or a peered cluster, because the nodes and services of this cluster would be a wrong
-    answer."""
+    response."""
     if request.headers.get("x-consul-partition", "") not in ("", "default"):
         raise HttpError(400, f"Bad request: Invalid header: {_PARTITION.format('X-Consul-Partition')}")
     if request.parameters.isdisjoint(_PLACES):

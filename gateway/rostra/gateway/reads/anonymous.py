@@ -1,4 +1,4 @@
-"""Finds out whether an answer is incomplete because its request has no token. Watches hold back such an answer if it is empty."""
+"""Finds out whether a response is incomplete because its request has no token. Watches hold back such a response if it is empty."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.common.model.keys import key_bytes, rule_prefix
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.gateway.http.answer import Header
+from rostra.gateway.http.response import Header
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.view import View
 
@@ -19,7 +19,7 @@ NEEDS_TOKEN: Final[Header] = (b"X-Rostra-Needs-Token", b"true")
 
 
 class TokenNeed(enum.IntEnum):
-    """When the answer to a read lacks something only for the want of a token."""
+    """When the response to a read lacks something only for the want of a token."""
 
     NEVER = 0
     IF_HIDDEN = 1

@@ -83,13 +83,13 @@ class Batch:
 
     def _answer(self, batch: list[Waiting], barrier: Barrier) -> None:
         """Answers the batch. Nothing else runs meanwhile, so equal reads get the same bytes."""
-        answers: dict[Read | None, bytes] = {}
+        responses: dict[Read | None, bytes] = {}
         for cycle in batch:
             read = cycle.shared_read
             try:
-                encoded = answers.get(read)
+                encoded = responses.get(read)
                 if encoded is None:
-                    encoded = answers[read] = b"" if read is None else self._cached_response(read, barrier)
+                    encoded = responses[read] = b"" if read is None else self._cached_response(read, barrier)
                 if encoded:
                     cycle.write(encoded)
                 else:

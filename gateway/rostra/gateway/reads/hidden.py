@@ -1,4 +1,4 @@
-"""Whether an answer about keys or sessions may lack entries. Their views do not tell that, so the rules of the token decide."""
+"""Whether a response about keys or sessions may lack entries. Their views do not tell that, so the rules of the token decide."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def limited_topics(caller: Caller, topics: Sequence[Topic], node: str) -> tuple[
 
 
 def may_lack_entries(limited: Sequence[bool], views: Sequence[View]) -> bool:
-    """The answer shows the first view that has entries, or else the last one. A session that was found is a whole answer."""
+    """The response shows the first view that has entries, or else the last one. A session that was found is a whole response."""
     if not limited:
         return False
     for is_limited, view in zip(limited, views, strict=True):

@@ -1,7 +1,7 @@
-"""The JSON of keys, and the answers that show them (https://developer.hashicorp.com/consul/api-docs/kv#read-key).
+"""The JSON of keys, and the responses that show them (https://developer.hashicorp.com/consul/api-docs/kv#read-key).
 
-An answer is made in two steps. The *body* has everything that the answer depends on; it is empty if there is no such key. ``…_answer``
-makes the answer of it. So a blocking query wakes exactly when the body changes.
+A response is made in two steps. The *body* has everything that the response depends on; it is empty if there is no such key. ``…_answer``
+makes the response of it. So a blocking query wakes exactly when the body changes.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from typing import Final
 from msgspec import UNSET, Raw, Struct, UnsetType
 
 from rostra.common.model.keys import KeyValue
-from rostra.gateway.http.answer import VARY, Answer, Header, json_answer
 from rostra.gateway.http.encoding import encode_json, indent_json, join_list
+from rostra.gateway.http.response import VARY, Header, HttpResponse, json_response
 
 RAW: Final[tuple[Header, ...]] = (
     (b"Content-Type", b"text/plain"),
@@ -79,15 +79,15 @@ def cut_name(key: bytes, prefix: bytes, separator: bytes) -> bytes:
 
 
 def list_body(records: Sequence[bytes]) -> bytes:
-    """The body of an answer with these records."""
+    """The body of a response with these records."""
     return join_list(records) if records else b""
 
 
-def list_answer(body: bytes, pretty: bool, headers: Sequence[Header]) -> Answer:
-    """The answer with a list, or 404 without a body if there is none."""
+def list_response(body: bytes, pretty: bool, headers: Sequence[Header]) -> HttpResponse:
+    """The response with a list, or 404 without a body if there is none."""
     if not body:
-        return Answer(404, (VARY, *headers))
-    return json_answer(indent_json(body) if pretty else body, headers=headers)
+        return HttpResponse(404, (VARY, *headers))
+    return json_response(indent_json(body) if pretty else body, headers=headers)
 
 
 def raw_body(record: KeyValue) -> bytes:
@@ -95,11 +95,11 @@ def raw_body(record: KeyValue) -> bytes:
     return b"%d %d %d %b\n%b" % (record.modify_index, record.flags, record.lock_index, record.session.encode(), record.value)
 
 
-def raw_answer(body: bytes, _pretty: bool, headers: Sequence[Header]) -> Answer:
-    """The answer with the value itself, or 404 without a body. Consul shows flags and session only in JSON."""
+def raw_response(body: bytes, _pretty: bool, headers: Sequence[Header]) -> HttpResponse:
+    """The response with the value itself, or 404 without a body. Consul shows flags and session only in JSON."""
     if not body:
-        return Answer(404, (VARY, *headers))
+        return HttpResponse(404, (VARY, *headers))
     shown, _, value = body.partition(b"\n")
     _, flags, lock_index, session = shown.split(b" ", 3)
     locked = ((b"X-Rostra-Session", session),) if session else ()
-    return Answer(200, (*RAW, *headers, (b"X-Rostra-Flags", flags), (b"X-Rostra-Lock-Index", lock_index), *locked), value)
+    return HttpResponse(200, (*RAW, *headers, (b"X-Rostra-Flags", flags), (b"X-Rostra-Lock-Index", lock_index), *locked), value)

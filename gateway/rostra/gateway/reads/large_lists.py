@@ -16,9 +16,9 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.selections import ListedTopic
 from rostra.common.model.topics import Topic
 from rostra.errors import NoRoomForView, NotReady, RostraError, ViewLate, ViewLoading
-from rostra.gateway.http.answer import JSON, VARY, Answer, Header, StreamedAnswer, json_answer
 from rostra.gateway.http.compression import GZIP, compressed_stream
 from rostra.gateway.http.encoding import indent_json
+from rostra.gateway.http.response import JSON, VARY, Header, HttpResponse, StreamedResponse, json_response
 from rostra.gateway.reads.lookup import Listing, Row, Views
 from rostra.gateway.reads.read import Read
 
@@ -76,12 +76,14 @@ def is_indented_in_parts(read: Read) -> bool:
     return read.pretty and len(read.results.body) > INDENT_BYTES and read.lookup.listing is not None
 
 
-async def list_answer(read: Read, listing: Listing, parts: Parts, headers: Sequence[Header], distance: Distance) -> Answer | StreamedAnswer:
-    """The answer with the rows of ``parts``, which it closes."""
+async def list_response(
+    read: Read, listing: Listing, parts: Parts, headers: Sequence[Header], distance: Distance
+) -> HttpResponse | StreamedResponse:
+    """The response with the rows of ``parts``, which it closes."""
     pieces = _pieces(_in_order(parts, distance), listing.brackets, pretty=read.pretty)
     first, second = await anext(pieces), await anext(pieces, None)
     if second is None:
-        return json_answer(first, headers=headers)
+        return json_response(first, headers=headers)
 
     async def chunks() -> AsyncGenerator[bytes, None]:
         async with aclosing(pieces):
@@ -90,8 +92,8 @@ async def list_answer(read: Read, listing: Listing, parts: Parts, headers: Seque
                 yield piece
 
     if read.gzip:
-        return StreamedAnswer((GZIP, JSON, VARY, *headers), compressed_stream(chunks()), has_end=True)
-    return StreamedAnswer((JSON, VARY, *headers), chunks(), has_end=True)
+        return StreamedResponse((GZIP, JSON, VARY, *headers), compressed_stream(chunks()), has_end=True)
+    return StreamedResponse((JSON, VARY, *headers), chunks(), has_end=True)
 
 
 async def listed_parts(listing: Listing, found: ListedTopic, *, by_node: bool) -> Parts:

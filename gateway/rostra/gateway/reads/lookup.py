@@ -1,4 +1,4 @@
-"""A read as a pure function: which topics its answer needs, and how the JSON is made from their views.
+"""A read as a pure function: which topics its response needs, and how the JSON is made from their views.
 
 Lookups are compared by topics and key. Two requests for which both are equal get the same bytes.
 """
@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from rostra.common.model.selections import Page, Selection
 from rostra.common.model.topics import Topic, Value
-from rostra.gateway.http.answer import Answer, Header
+from rostra.gateway.http.response import Header, HttpResponse
 from rostra.views.view import View
 
 Views: TypeAlias = Sequence[View]
@@ -42,9 +42,9 @@ class Listing(Struct, frozen=True):
 
 class Lookup(Struct, frozen=True):
     """One read. ``rows`` selects the items by every condition except the filter; it may yield None for each other one, so that
-    its caller can pause. ``shape`` joins encoded rows into the answer.
+    its caller can pause. ``shape`` joins encoded rows into the response.
 
-    ``whole`` is a faster way to the same answer if there are no conditions.
+    ``whole`` is a faster way to the same response if there are no conditions.
     """
 
     topics: tuple[Topic, ...]
@@ -53,21 +53,21 @@ class Lookup(Struct, frozen=True):
     shape: Callable[[Views, list[bytes]], bytes]
     whole: Callable[[Views], bytes] | None = None
     nearness: bool = False
-    """Whether ``?near`` sorts the answer."""
+    """Whether ``?near`` sorts the response."""
     is_heavy: bool = False
-    """Whether a long answer is rendered in slices after every change. For others, only the first time takes long."""
-    present: Callable[[bytes, bool, Sequence[Header]], Answer] | None = None
+    """Whether a long response is rendered in slices after every change. For others, only the first time takes long."""
+    present: Callable[[bytes, bool, Sequence[Header]], HttpResponse] | None = None
     """Makes the HTTP answer from the rendered one, for endpoints that do not simply show it as JSON. The arguments are the rendered answer,
     whether to indent it, and the headers with its index."""
     signal: Callable[[Views], int] | None = None
-    """Returns a log index. When it grows, the answer counts as changed even if its bytes are the same."""
+    """Returns a log index. When it grows, the response counts as changed even if its bytes are the same."""
     since: Callable[[Views], int] | None = None
-    """Returns an index that names the answer too, although it may be below that of the views; 0 if there is none."""
+    """Returns an index that names the response too, although it may be below that of the views; 0 if there is none."""
     listing: Callable[[], Listing] | None = None
     """For a list that can be too large for views."""
 
     def render(self, views: Views, match: Match | None = None, near: Callable[[str], float] | None = None) -> bytes:
-        """The answer. ``near`` returns the distance of a node."""
+        """The response. ``near`` returns the distance of a node."""
         if self.whole is not None and match is None and near is None:
             return self.whole(views)
         return self.put_together(views, [row for row in self.rows(views) if row and (match is None or match(row.record))], near)
@@ -78,7 +78,7 @@ class Lookup(Struct, frozen=True):
             yield row if row and (match is None or match(row.record)) else None
 
     def put_together(self, views: Views, rows: list[Row], near: Callable[[str], float] | None = None) -> bytes:
-        """The answer from the selected rows."""
+        """The response from the selected rows."""
         if near is not None and self.nearness:
             rows.sort(key=lambda row: near(row.node))
         return self.shape(views, [row.encoded for row in rows])

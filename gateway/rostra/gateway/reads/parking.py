@@ -1,6 +1,6 @@
-"""Parked blocking queries. They wait without a task of their own: one task watches for all queries that wait for the same answer.
+"""Parked blocking queries. They wait without a task of their own: one task watches for all queries that wait for the same response.
 
-A parked query consists of its connection, a deadline and an entry in a set. When the answer changes, all its queries get the same bytes.
+A parked query consists of its connection, a deadline and an entry in a set. When the response changes, all its queries get the same bytes.
 This is done in slices of a millisecond, so that thousands of queries do not block the loop.
 """
 
@@ -20,7 +20,7 @@ from rostra.gateway.reads.slices import is_quick
 from rostra.views.reader import Reading
 
 LOOK_AGAIN_S: Final = 600.0
-"""Interval at which the watch of an answer is renewed. Nothing depends on it."""
+"""Interval at which the watch of a response is renewed. Nothing depends on it."""
 RETRY_S: Final = 0.25
 """Pause after the views could not be watched: no snapshot was ever received."""
 
@@ -40,10 +40,10 @@ class Parked:
         self._lot = lot
         self._wake = wake
 
-    def end(self, reading: Reading | None, answers: dict[Read, bytes]) -> None:
+    def end(self, reading: Reading | None, responses: dict[Read, bytes]) -> None:
         """Ends the parking and wakes the query."""
         self.leave()
-        self._wake(reading, answers)
+        self._wake(reading, responses)
 
     def leave(self) -> None:
         """Ends the parking without waking the query, because the client is gone."""
@@ -91,7 +91,7 @@ class _Lot:
 
     def _any_due(self, reading: Reading) -> bool:
         if not is_quick(self._read, reading.views):
-            return True  # perhaps: ``_wake_due`` renders the answer in slices and finds out
+            return True  # perhaps: ``_wake_due`` renders the response in slices and finds out
         results = self._results.refresh(reading.views)
         return any(results.is_due(parked.index) for parked in self._parked)
 
@@ -100,13 +100,13 @@ class _Lot:
         await self._end([parked for parked in self._parked if self._results.is_due(parked.index)], reading)
 
     async def _end(self, due: list[Parked], reading: Reading | None) -> None:
-        time_slice, answers = TimeSlice(), dict[Read, bytes]()
+        time_slice, responses = TimeSlice(), dict[Read, bytes]()
         for parked in due:
             if time_slice.is_over():
                 await time_slice.next()
-                answers = {}
+                responses = {}
             if parked in self._parked:
-                parked.end(reading, answers)
+                parked.end(reading, responses)
 
 
 class Parking:
@@ -119,7 +119,7 @@ class Parking:
         self._deadlines: Deadlines[Parked] = Deadlines(lambda parked: parked.end(None, {}))
 
     def park(self, read: Read, wake: Wake) -> Parked:
-        """Parks a query until its answer is due or its time is up. Raises ``Busy`` if too many are parked."""
+        """Parks a query until its response is due or its time is up. Raises ``Busy`` if too many are parked."""
         self.reads.query_slots.acquire()
         lot = self._lots.get(read.results)
         if lot is None:
@@ -135,5 +135,5 @@ class Parking:
         self.reads.query_slots.release()
 
     def forget(self, results: ResultSet) -> None:
-        """Removes the entry of an answer for which no query waits."""
+        """Removes the entry of a response for which no query waits."""
         self._lots.pop(results, None)

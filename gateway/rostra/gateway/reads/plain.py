@@ -8,12 +8,12 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.key_answers import FoundKey, KeyPrefix
+from rostra.common.model.key_responses import FoundKey, KeyPrefix
 from rostra.common.model.topics import NAMED, Topic, TopicKind
-from rostra.gateway.http.answer import FILTERED, Answer, json_answer
 from rostra.gateway.http.encoding import indent_json
+from rostra.gateway.http.response import FILTERED, HttpResponse, json_response
 from rostra.gateway.reads.anonymous import need_headers, token_need
-from rostra.gateway.reads.key_values import keys_json, list_answer, names_json, raw_answer, raw_body
+from rostra.gateway.reads.key_values import keys_json, list_response, names_json, raw_body, raw_response
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import LEVEL, contact_headers
@@ -37,16 +37,16 @@ class KeyForm(Struct, frozen=True, kw_only=True):
     def wanted(self, name: bytes) -> bytes | KeyPrefix:
         return KeyPrefix(name, self.names_only, self.separator) if self.is_list else name
 
-    def answer(self, wanted: bytes | KeyPrefix, found: FoundKey, contact: Contact) -> Answer:
-        """The answer, not compressed."""
+    def answer(self, wanted: bytes | KeyPrefix, found: FoundKey, contact: Contact) -> HttpResponse:
+        """The response, not compressed."""
         record, headers = found.record, contact_headers(found.index or 1, contact)
         if isinstance(wanted, KeyPrefix):
             if self.names_only:  # only the list of all names exists when it is empty
-                return list_answer(names_json(found.listed) if found.listed or not wanted.prefix else b"", self.pretty, headers)
-            return list_answer(keys_json(found.listed) if found.listed else b"", self.pretty, headers)
+                return list_response(names_json(found.listed) if found.listed or not wanted.prefix else b"", self.pretty, headers)
+            return list_response(keys_json(found.listed) if found.listed else b"", self.pretty, headers)
         if self.is_raw:
-            return raw_answer(raw_body(record) if record else b"", self.pretty, headers)
-        return list_answer(keys_json((record,)) if record else b"", self.pretty, headers)
+            return raw_response(raw_body(record) if record else b"", self.pretty, headers)
+        return list_response(keys_json((record,)) if record else b"", self.pretty, headers)
 
 
 class NameForm(Struct, frozen=True, kw_only=True):
@@ -61,15 +61,15 @@ class NameForm(Struct, frozen=True, kw_only=True):
     """The filter expression."""
     match: Match | None
 
-    def answer(self, topic: Topic, view: View, contact: Contact, permissions: TokenPermissions) -> Answer:
-        """The answer, not compressed."""
+    def answer(self, topic: Topic, view: View, contact: Contact, permissions: TokenPermissions) -> HttpResponse:
+        """The response, not compressed."""
         views = (view,)
         body = self.lookup.render(views, self.match)
         headers = (LEVEL[self.consistency], *contact_headers(view.index or 1, contact))
         if view.hides or not len(view):
             need = token_need(permissions, (topic,), has_filter=bool(self.text))
             headers = (*need_headers(need, views), *((FILTERED,) if view.hides else ()), *headers)
-        return json_answer(indent_json(body) if self.pretty else body, headers=headers)
+        return json_response(indent_json(body) if self.pretty else body, headers=headers)
 
 
 Form: TypeAlias = KeyForm | NameForm

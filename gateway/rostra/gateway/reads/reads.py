@@ -1,11 +1,11 @@
 """Answers to reads: with the requested consistency, blocking if requested, with Consul's headers (docs/architecture.md, "A read").
 
-``Reads.answer`` does everything and may wait, so it needs a task. The other methods need none, except the last:
+``Reads.response`` does everything and may wait, so it needs a task. The other methods need none, except the last:
 
 ``cached_response``   the whole response as bytes, if it needs no waiting
 ``encoded_response``  the whole response as bytes, rendered if it is not cached
-``render``            the answer of the present views, before it is encoded
-``render_in_slices``  the same for answers that take long to render or compress; also needs a task
+``render``            the response of the present views, before it is encoded
+``render_in_slices``  the same for responses that take long to render or compress; also needs a task
 """
 
 from __future__ import annotations
@@ -27,10 +27,19 @@ from rostra.common.role_clients import catalog
 from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.errors import Busy, NoPath, NotReady, RostraError, Unavailable, Unsupported
 from rostra.gateway import metrics
-from rostra.gateway.http.answer import FILTERED, Answer, Header, StreamedAnswer, encode, error_answer, filtered_if, json_answer
 from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, is_worth_it
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import ReadOptions
+from rostra.gateway.http.response import (
+    FILTERED,
+    Header,
+    HttpResponse,
+    StreamedResponse,
+    encode,
+    error_response,
+    filtered_if,
+    json_response,
+)
 from rostra.gateway.reads.anonymous import NEEDS_TOKEN, TokenNeed, need_headers, token_need
 from rostra.gateway.reads.hidden import may_lack_entries
 from rostra.gateway.reads.large_lists import (
@@ -38,7 +47,7 @@ from rostra.gateway.reads.large_lists import (
     followed_by,
     is_for_size,
     is_indented_in_parts,
-    list_answer,
+    list_response,
     listed_parts,
     view_parts,
 )
@@ -80,9 +89,9 @@ def contact_headers(index: int, contact: Contact) -> tuple[Header, ...]:
     )
 
 
-def read_answer(read: Read, body: bytes, reading: Reading) -> Answer:
-    """The answer of a read that succeeded."""
-    return json_answer(body, headers=_view_headers(read, reading, read.results.index))
+def read_response(read: Read, body: bytes, reading: Reading) -> HttpResponse:
+    """The response of a read that succeeded."""
+    return json_response(body, headers=_view_headers(read, reading, read.results.index))
 
 
 def _view_headers(read: Read, reading: Reading, index: int) -> tuple[Header, ...]:
@@ -142,7 +151,7 @@ class Reads:
         self._lists = lists
         self._coordinates = coordinates
         self._settings = settings
-        self.results = ResultSets(max_bytes=settings.limits.answer_bytes)
+        self.results = ResultSets(max_bytes=settings.limits.response_bytes)
         self.slices = Slices()
         self._warmup = ViewWarmup(reader, self.slices, is_remote=lists.is_remote)
         self._selecting = 0
@@ -164,7 +173,7 @@ class Reads:
         limited: tuple[bool, ...] = (),
     ) -> Read:
         """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, unless the lookup applies it. ``permissions``
-        decide what the answer shows."""
+        decide what the response shows."""
         topics = permissions.see(lookup.topics)
         render = (lookup.whole or lookup.render) if match is None else partial(lookup.render, match=match)
         key_bytes = len(repr((lookup.key, text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
@@ -173,16 +182,16 @@ class Reads:
         return Read(lookup, results, options, topics=topics, text=text, match=match, pretty=pretty, cacheable=cacheable, near=near,
                     gzip=gzip, token_need=need, limited=limited)  # fmt: skip
 
-    async def answer(self, read: Read, *, may_block: bool = True) -> Answer | StreamedAnswer:
-        """Returns the answer once it is due, or at once if it may not block. An error becomes an answer with the same headers."""
+    async def answer(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse:
+        """Returns the response once it is due, or at once if it may not block. An error becomes a response with the same headers."""
         read = read.at(self.reader.contact)
         try:
             if read.is_cached:
                 self.reader.subscribe(read.topics)
-            if answer := await self.first_answer(read):
-                return answer
+            if response := await self.first_response(read):
+                return response
             reading = await self.reader.read(read.topics, read.consistency)
-            if (fresher := read.at(reading.contact)) is not read:  # a kept answer may be older than the last contact
+            if (fresher := read.at(reading.contact)) is not read:  # a kept response may be older than the last contact
                 return await self.answer(fresher, may_block=may_block)
             results = read.results
             await self.slices.refreshed(read, reading.views)
@@ -191,10 +200,10 @@ class Reads:
             return await self._finish(read, reading)
         except RostraError as error:
             is_large = is_for_size(error, read.consistency, self.reader.contact)
-            return (is_large and await self.without_views(read, may_block=may_block)) or self.failed_answer(error)
+            return (is_large and await self.without_views(read, may_block=may_block)) or self.failed_response(error)
 
-    async def first_answer(self, read: Read, view_read: Read | None = None) -> Answer | StreamedAnswer | None:
-        """The answer to the first read of a large list, and to later ones while a very large list has no view. None if views must answer.
+    async def first_response(self, read: Read, view_read: Read | None = None) -> HttpResponse | StreamedResponse | None:
+        """The response to the first read of a large list, and to later ones while a very large list has no view. None if views must answer.
         ``view_read`` names the views to build, if they are not those of ``read``."""
         view_read = view_read or read
         if read not in self.first_reads or self._warmup.is_ready(view_read):
@@ -224,16 +233,16 @@ class Reads:
         finally:
             self._selecting -= 1
 
-    async def without_views(self, read: Read, *, may_block: bool = True) -> Answer | StreamedAnswer | None:
-        """The answer as a catalog selects it. None if the read is no list, or the server is too old."""
+    async def without_views(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse | None:
+        """The response as a catalog selects it. None if the read is no list, or the server is too old."""
         try:
             return await self._listed(read.at(self.reader.contact), may_block=may_block)
         except Unsupported:
             return None
         except RostraError as error:
-            return self.failed_answer(error)
+            return self.failed_response(error)
 
-    async def _listed(self, read: Read, *, may_block: bool) -> Answer | StreamedAnswer | None:
+    async def _listed(self, read: Read, *, may_block: bool) -> HttpResponse | StreamedResponse | None:
         if read.lookup.listing is None:
             return None
         listing, found = read.lookup.listing(), None
@@ -247,39 +256,39 @@ class Reads:
 
     async def _answer_of(
         self, read: Read, listing: Listing, found: ListedTopic, at_end: Callable[[], None] | None = None
-    ) -> Answer | StreamedAnswer:
+    ) -> HttpResponse | StreamedResponse:
         headers = _headers(read, found.index, found.contact, hides=found.hides)
         if read.token_need and (found.hides or (read.token_need is TokenNeed.IF_EMPTY_OR_HIDDEN and found.is_empty)):
             headers = (NEEDS_TOKEN, *headers)
         distance = await self._distance(read.near) if read.near else None
         parts = listed_parts(listing, found, by_node=distance is not None)
-        return await list_answer(read, listing, parts if at_end is None else followed_by(parts, at_end), headers, distance)
+        return await list_response(read, listing, parts if at_end is None else followed_by(parts, at_end), headers, distance)
 
-    def failed_answer(self, error: RostraError) -> Answer:
-        """The answer to a read that failed. Index 1 makes the client start over."""
-        refusal = error_answer(error)
-        return Answer(refusal.status, (*refusal.headers, *contact_headers(1, Contact())), refusal.body)
+    def failed_response(self, error: RostraError) -> HttpResponse:
+        """The response to a read that failed. Index 1 makes the client start over."""
+        refusal = error_response(error)
+        return HttpResponse(refusal.status, (*refusal.headers, *contact_headers(1, Contact())), refusal.body)
 
-    def render(self, read: Read, reading: Reading) -> Answer:
-        """Renders the answer of the present views. It is compressed for a client that accepts this if it is small or was compressed before,
-        which is certain after ``can_render_at_once``."""
+    def render(self, read: Read, reading: Reading) -> HttpResponse:
+        """Renders the response of the present views. It is compressed for a client that accepts this if it is small or was compressed
+        before, which is certain after ``can_render_at_once``."""
         return self._render(read, self._results_of(read, reading), reading)
 
-    def _render(self, read: Read, results: ResultSet, reading: Reading) -> Answer:
+    def _render(self, read: Read, results: ResultSet, reading: Reading) -> HttpResponse:
         present = read.lookup.present
         if present is None:
-            answer = read_answer(read, results.formatted_body(read.pretty), reading)
+            response = read_response(read, results.formatted_body(read.pretty), reading)
         else:
             hidden = filtered_if(may_lack_entries(read.limited, reading.views))
             headers = (*need_headers(read.token_need, reading.views), *hidden, *contact_headers(results.index, reading.contact))
-            answer = present(results.body, read.pretty, headers)
-        if not read.gzip or len(answer.body) < MIN_BYTES:
-            return answer
+            response = present(results.body, read.pretty, headers)
+        if not read.gzip or len(response.body) < MIN_BYTES:
+            return response
         packed = results.compressed_bodies.get(read.pretty)
-        if packed is None and len(answer.body) < LARGE_BYTES:
-            packed = compress(answer.body)
+        if packed is None and len(response.body) < LARGE_BYTES:
+            packed = compress(response.body)
             results.keep_compressed(read.pretty, packed)
-        return answer if packed is None else Answer(answer.status, (GZIP, *answer.headers), packed)
+        return response if packed is None else HttpResponse(response.status, (GZIP, *response.headers), packed)
 
     def can_render_at_once(self, read: Read, reading: Reading) -> bool:
         """Whether ``render`` returns the complete answer without blocking the loop for long."""
@@ -292,20 +301,20 @@ class Reads:
             return False
         return not read.gzip or len(results.body) < LARGE_BYTES // 2 or read.pretty in results.compressed_bodies
 
-    async def render_in_slices(self, read: Read, reading: Reading) -> Answer | StreamedAnswer:
+    async def render_in_slices(self, read: Read, reading: Reading) -> HttpResponse | StreamedResponse:
         """Returns the complete answer. Renders it again in slices if its bytes were dropped, and compresses a large one in the thread."""
         while read.results.is_body_dropped:
             await self.slices.refreshed(read, reading.views)
         results = self._results_of(read, reading)
         if is_indented_in_parts(read):
             return await self._in_parts(read, reading, None)
-        body, answer = results.body, self.render(read, reading)
-        if not read.gzip or not is_worth_it(answer.headers, answer.body):
-            return answer
-        answer = await compressed(answer)
+        body, response = results.body, self.render(read, reading)
+        if not read.gzip or not is_worth_it(response.headers, response.body):
+            return response
+        response = await compressed(response)
         if results.body is body:
-            results.keep_compressed(read.pretty, answer.body)
-        return answer
+            results.keep_compressed(read.pretty, response.body)
+        return response
 
     def cached_response(self, read: Read, barrier: Barrier | None, date: bytes, extra: tuple[Header, ...]) -> bytes:
         """Returns ``encoded_response`` if that needs neither waiting nor a thread, else empty bytes. A repeated stale read costs only the
@@ -318,7 +327,7 @@ class Reads:
         try:
             reading = self.reader.peek(read.topics, barrier)
         except RostraError:
-            return b""  # ``answer`` meets the same error and reports it
+            return b""  # ``response`` meets the same error and reports it
         is_first = not read.results.index
         if reading is None or not self.can_render_at_once(read, reading):
             return b""
@@ -348,8 +357,8 @@ class Reads:
         return encoded
 
     def _encode(self, read: Read, reading: Reading, date: bytes, extra: tuple[Header, ...]) -> bytes:
-        answer = self._render(read, read.results, reading)
-        return encode(Answer(answer.status, (*answer.headers, *extra), answer.body), date)
+        response = self._render(read, read.results, reading)
+        return encode(HttpResponse(response.status, (*response.headers, *extra), response.body), date)
 
     def _results_of(self, read: Read, reading: Reading) -> ResultSet:
         """Returns the result set for the present views. If rendering would be slow, returns it as it is: the caller must have awaited
@@ -362,7 +371,7 @@ class Reads:
         return read.options.wait_s * (1 + random.random() * JITTER_FRACTION)
 
     async def _block(self, read: Read) -> Reading:
-        """Waits until the answer is due. After a timeout, reads once more with the requested consistency."""
+        """Waits until the response is due. After a timeout, reads once more with the requested consistency."""
         index, results = read.options.index, read.results
 
         def may_be_due(reading: Reading) -> bool:
@@ -379,7 +388,7 @@ class Reads:
         await self.slices.refreshed(read, reading.views)
         return reading
 
-    async def _finish(self, read: Read, reading: Reading) -> Answer | StreamedAnswer:
+    async def _finish(self, read: Read, reading: Reading) -> HttpResponse | StreamedResponse:
         if not read.near:
             return await self.render_in_slices(read, reading)
         distance = await self._distance(read.near)
@@ -388,13 +397,13 @@ class Reads:
             return await self._in_parts(read, reading, distance)
         views, headers = await self._freeze(read, reading)
         body = read.lookup.put_together(views, await self.slices.rows(read, views), distance)
-        answer = json_answer(indent_json(body) if read.pretty else body, headers=headers)
-        return await compressed(answer) if read.gzip else answer
+        response = json_response(indent_json(body) if read.pretty else body, headers=headers)
+        return await compressed(response) if read.gzip else response
 
-    async def _in_parts(self, read: Read, reading: Reading, distance: Callable[[str], float] | None) -> Answer | StreamedAnswer:
+    async def _in_parts(self, read: Read, reading: Reading, distance: Callable[[str], float] | None) -> HttpResponse | StreamedResponse:
         assert read.lookup.listing is not None
         views, headers = await self._freeze(read, reading)
-        return await list_answer(read, read.lookup.listing(), view_parts(read, views), headers, distance)
+        return await list_response(read, read.lookup.listing(), view_parts(read, views), headers, distance)
 
     async def _freeze(self, read: Read, reading: Reading) -> tuple[Views, tuple[Header, ...]]:
         """Returns frozen views, and the headers of the same state."""

@@ -1,12 +1,12 @@
-"""The current answer to each read, and the index at which it last changed. A blocking query wakes only when its own answer changes.
+"""The current answer to each read, and the index at which it last changed. A blocking query wakes only when its own response changes.
 
 The index is that of the *answer*, not of the topic it comes from (docs/architecture.md, "A blocking query"). It rests on one invariant:
 **for one read, an index names one answer.** A new answer takes the index of its views, which last changed then. It keeps this index while
-its bytes stay the same, whatever else changes in the views. So a client that has the index of the answer has the answer, and sleeps until
-the bytes change. Any other index names an answer that is not known here: another gateway gave it out, or this one did before it forgot the
-read. Such a client is answered at once. That may be one answer too many, but no change is missed.
+its bytes stay the same, whatever else changes in the views. So a client that has the index of the response has the response, and sleeps
+until the bytes change. Any other index names a response that is not known here: another gateway gave it out, or this one did before it
+forgot the read. Such a client is answered at once. That may be one answer too many, but no change is missed.
 
-Clients take the index of some reads as a signal for more than the answer shows. Such a read has a ``signal``, and gets a new index when
+Clients take the index of some reads as a signal for more than the response shows. Such a read has a ``signal``, and gets a new index when
 that grows. So one answer can have several indexes.
 
 After the log was put back, the indexes that were given out before name nothing. A client that has one is answered at once, with a lower
@@ -34,7 +34,7 @@ UNUSED_PERIODS: Final = 3
 blocking query asks again before that."""
 
 MAX_BYTES: Final = 64 * 1024 * 1024
-"""Bytes of answers kept. Beyond this, the oldest answers keep only their length and hash, which tell whether the answer has changed."""
+"""Bytes of responses kept. Beyond this, the oldest answers keep only their length and hash, which tell whether the response has changed."""
 
 LONG_KEY: Final = 1024
 MAX_KEY_BYTES: Final = 16 * 1024 * 1024
@@ -89,7 +89,7 @@ class EncodedResponse:
 
 
 class ResultSet:
-    """The answer to one read. Only ``refresh`` and ``update`` change it; between two awaits it is consistent."""
+    """The response to one read. Only ``refresh`` and ``update`` change it; between two awaits it is consistent."""
 
     __slots__ = (
         "_digest",
@@ -132,7 +132,7 @@ class ResultSet:
         self.changed = 0
         """Index at which ``body`` last changed."""
         self.index = 0
-        """Index to give out: ``changed``, or a later one that is known to name the same answer."""
+        """Index to give out: ``changed``, or a later one that is known to name the same response."""
         self.views_index = 0
         self._lost_index = 0
         """Highest index that this answer may have had in an earlier history."""
@@ -141,7 +141,7 @@ class ResultSet:
         self.compressed_bodies: dict[bool, bytes] = {}
         """``body`` compressed, by whether it is indented. ``keep_compressed`` adds to it."""
         self.in_progress: asyncio.Future[None] | None = None
-        """Set while the answer is rendered in slices, and done at the end of that."""
+        """Set while the response is rendered in slices, and done at the end of that."""
         self._pretty: bytes | None = None
         self.key_bytes = 0
         """Size of what the read asks for, if that is long."""
@@ -153,11 +153,11 @@ class ResultSet:
         return self if self.is_current(views) else self.update(versions_of(views), lambda: self._render(views), views)
 
     def update(self, versions: Versions, render: Callable[[], bytes], views: Sequence[View] = ()) -> ResultSet:
-        """Takes over the answer of views that had these versions, unless it is older than the present answer. ``views`` are for
+        """Takes over the response of views that had these versions, unless it is older than the present answer. ``views`` are for
         ``signal`` and ``since``."""
         pairs = list(zip(versions, self._versions, strict=False))
         if pairs and any(now[1] < before[1] if now[0] == before[0] else now[2] < before[2] for now, before in pairs):
-            return self  # the views were released, or newer ones were seen since: an answer never goes back
+            return self  # the views were released, or newer ones were seen since: a response never goes back
         is_new_history = bool(pairs) and any(now[0] != before[0] for now, before in pairs)
         if is_new_history:
             self._lost_index = max(self._lost_index, self.views_index, self.index)
@@ -181,7 +181,7 @@ class ResultSet:
         return self
 
     def is_current(self, views: Sequence[View]) -> bool:
-        """Whether this is the answer that the views give now."""
+        """Whether this is the response that the views give now."""
         return tuple(map(_version, views)) == self._versions
 
     def was_made_of(self, views: Sequence[View]) -> bool:
@@ -251,7 +251,7 @@ class ResultSet:
         return self._digest is not None
 
     def drop_body(self) -> None:
-        """Drops the bytes. Indexes stay exact: length and hash still tell whether the answer changes."""
+        """Drops the bytes. Indexes stay exact: length and hash still tell whether the response changes."""
         if self._digest is None:
             self._digest = _digest_of(self.body)
             self._versions = tuple((history, index, NO_LOAD) for history, index, _ in self._versions)
@@ -266,7 +266,7 @@ def _digest_of(body: bytes) -> tuple[int, int]:
 
 
 class ResultSets:
-    """The result sets in use, by read. Keeps at most ``limit`` of them, with ``max_bytes`` of answers."""
+    """The result sets in use, by read. Keeps at most ``limit`` of them, with ``max_bytes`` of responses."""
 
     def __init__(self, limit: int = MAX_RESULT_SETS, max_bytes: int = MAX_BYTES) -> None:
         self.max_bytes = max_bytes
@@ -330,7 +330,7 @@ class ResultSets:
             self._drop_body(next(iter(self._kept)))
 
     def _share(self, results: ResultSet) -> None:
-        """Replaces the bytes of an answer by those of the last equal one."""
+        """Replaces the bytes of a response by those of the last equal one."""
         twin = self._by_length.get(len(results.body), results)
         if twin is not results and twin.body == results.body:
             results.body = twin.body

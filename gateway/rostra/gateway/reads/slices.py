@@ -1,6 +1,6 @@
 """Renders slow answers in slices of a millisecond, because nothing may block the loop for more than 10 ms.
 
-Slow answers are filters over thousands of records, and long lists that were not rendered before. Such an answer is made from the views as
+Slow answers are filters over thousands of records, and long lists that were not rendered before. Such a response is made from the views as
 they were at its start. It serves only requests that arrived before its start; later requests wait for the next one. Shorter
 answers are rendered in one piece, and wait for their turn if there are many (``rostra.common.loop.time_slices``).
 """
@@ -26,24 +26,24 @@ SMALL: Final = 32
 
 
 def is_quick(read: Read, views: Sequence[View]) -> bool:
-    """Whether the answer of these views is present already, or can be rendered without a break."""
+    """Whether the response of these views is present already, or can be rendered without a break."""
     if read.results.is_current(views) or (size := sum(map(len, views))) <= LARGE:
         return True
     return size <= LARGE_JOIN and _is_light(read) and read.results.was_made_of(views)
 
 
 def has_turn(read: Read, views: Sequence[View]) -> bool:
-    """Whether an answer that ``is_quick`` may be rendered in this turn of the loop."""
+    """Whether a response that ``is_quick`` may be rendered in this turn of the loop."""
     return read.results.is_current(views) or sum(map(len, views)) <= SMALL or may_begin_request()
 
 
 def can_park(read: Read, views: Sequence[View]) -> bool:
-    """Whether the answer can be rendered without a break after each change."""
+    """Whether the response can be rendered without a break after each change."""
     return _is_light(read) or sum(map(len, views)) <= LARGE
 
 
 def _is_light(read: Read) -> bool:
-    """Whether the answer is put together from rendered pieces, so that it takes long only the first time."""
+    """Whether the response is put together from rendered pieces, so that it takes long only the first time."""
     return read.match is None and not read.lookup.is_heavy
 
 
@@ -51,7 +51,7 @@ class Slices:
     """Renders the slow answers of one gateway."""
 
     async def refreshed(self, read: Read, views: Sequence[View]) -> None:
-        """Returns once the answer is at least as new as the views are at the time of the call."""
+        """Returns once the response is at least as new as the views are at the time of the call."""
         results = read.results
         if is_quick(read, views) and not has_turn(read, views):
             await begin_request()
@@ -70,7 +70,7 @@ class Slices:
         return [row async for row in in_slices(read.lookup.steps(views, read.match), await begin_request()) if row is not None]
 
     async def index_of(self, read: Read, views: Sequence[View]) -> int:
-        """Returns the index that names the answer of these frozen views. The shared result set may be older or newer than they are."""
+        """Returns the index that names the response of these frozen views. The shared result set may be older or newer than they are."""
         results = read.results
         if results.is_current(views):
             return results.index
@@ -87,4 +87,4 @@ class Slices:
             results.update(versions, lambda: read.lookup.put_together(frozen, rows), frozen)
         finally:
             results.in_progress = None
-            in_progress.set_result(None)  # also after a cancellation: one of the waiting requests then renders the answer
+            in_progress.set_result(None)  # also after a cancellation: one of the waiting requests then renders the response

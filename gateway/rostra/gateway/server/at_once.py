@@ -15,10 +15,10 @@ from msgspec import Struct
 from rostra.common.listener.rates import Rates
 from rostra.common.tracing.steps import is_recording
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, accept
-from rostra.gateway.http.answer import KEEPS, LENGTH, Date, encode_head, with_request_id
 from rostra.gateway.http.browsers import is_from_browser
 from rostra.gateway.http.compression import LARGE_BYTES, MIN_BYTES, accepts_gzip, compressed_now
 from rostra.gateway.http.request_token import TOKEN_KEY, token_in
+from rostra.gateway.http.response import KEEPS, LENGTH, Date, encode_head, with_request_id
 from rostra.gateway.reads.plain import Form, KeyForm
 from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.plain_reads import PlainReads
@@ -80,24 +80,26 @@ class AtOnce:
         secret = given or self._guard.default_token()
         try:
             if isinstance(form, KeyForm):
-                answer = self._plain.keys_now(form, name, secret) if name or form.is_list else None
+                response = self._plain.keys_now(form, name, secret) if name or form.is_list else None
             else:
                 permissions = self._guard.permissions_now(secret)
-                answer = None if permissions is None else self._plain.name_now(form, name.decode(), secret, permissions)
-                if answer is None:
+                response = None if permissions is None else self._plain.name_now(form, name.decode(), secret, permissions)
+                if response is None:
                     self._leave_to_views(name)
         except Exception:  # the usual steps meet the defect again, and report it
             return b""
-        if answer is None or len(answer.body) >= LARGE_BYTES:
+        if response is None or len(response.body) >= LARGE_BYTES:
             return b""
-        if decision.gzip and len(answer.body) >= MIN_BYTES:
-            answer = compressed_now(answer)
-        start = encode_head(answer.status, (*answer.headers, *self._rules.headers), self._date.now(), LENGTH % len(answer.body), KEEPS)
+        if decision.gzip and len(response.body) >= MIN_BYTES:
+            response = compressed_now(response)
+        start = encode_head(
+            response.status, (*response.headers, *self._rules.headers), self._date.now(), LENGTH % len(response.body), KEEPS
+        )
         if decision.id_place != NOWHERE or decision.parent_place != NOWHERE:
             request_id = "" if decision.id_place == NOWHERE else values[decision.id_place].decode()
             if trace := accept(request_id, "" if decision.parent_place == NOWHERE else values[decision.parent_place].decode()):
                 start = with_request_id(start, trace)
-        return start + answer.body
+        return start + response.body
 
     def _leave_to_views(self, name: bytes) -> None:
         if len(self._of_views) >= MAX_NAMES:

@@ -20,8 +20,8 @@ from msgspec.structs import replace
 from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step, is_recording
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.http.answer import KEEPS, Answer, StreamedAnswer
 from rostra.gateway.http.compression import accepts_gzip, compressed
+from rostra.gateway.http.response import KEEPS, HttpResponse, StreamedResponse
 from rostra.gateway.reads.plain import Form, KeyForm, form_of
 from rostra.gateway.reads.read import Read
 from rostra.gateway.server.refused_writes import log_refused_write
@@ -38,9 +38,9 @@ SPAN_METHODS: Final = frozenset({"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", 
 
 
 class Cycle(Reply):
-    """One request and its answer. A request with a ``ready`` answer takes no steps."""
+    """One request and its response. A request with a ``ready`` answer takes no steps."""
 
-    ready: Answer | None = None
+    ready: HttpResponse | None = None
     streams_body: bool = False
     awaits_continue: bool = False
     excess_bytes: int = 0
@@ -127,13 +127,13 @@ class Cycle(Reply):
         else:
             self.send_later(partial(self._answer_and_keep, key, (version, request.permissions)))
 
-    async def _answer_and_keep(self, key: object, version: object) -> Answer | StreamedAnswer:
-        answer = await self._answer(may_block=False)
-        if isinstance(answer, Answer) and answer.status == 200:
+    async def _answer_and_keep(self, key: object, version: object) -> HttpResponse | StreamedResponse:
+        response = await self._answer(may_block=False)
+        if isinstance(response, HttpResponse) and response.status == 200:
             if accepts_gzip(self.head.headers.get("accept-encoding", "")):
-                answer = await compressed(answer)
-            self.listener.last_responses.keep(key, version, answer)
-        return answer
+                response = await compressed(response)
+            self.listener.last_responses.keep(key, version, response)
+        return response
 
     def _begin_without_task(self, route: Route) -> bool:
         listener = self.listener
@@ -201,11 +201,11 @@ class Cycle(Reply):
         """Takes the steps after the rules in a task. Also for a read that could not be answered without one."""
         self.send_later(partial(self._answer, may_block=may_block))
 
-    async def _answer(self, *, may_block: bool) -> Answer | StreamedAnswer:
+    async def _answer(self, *, may_block: bool) -> HttpResponse | StreamedResponse:
         listener, head = self.listener, self.head
         STEP.set(self._own_step() if self.trace else NO_STEP)
-        if (answer := await listener.router.answer_without_route(head)) is not None:
-            return answer
+        if (response := await listener.router.answer_without_route(head)) is not None:
+            return response
         assert head.route is not None
         request = head.request(b"" if self.streams_body else bytes(self._body), self._protocol.peer)
         if self.streams_body:
@@ -214,16 +214,16 @@ class Cycle(Reply):
 
     # The end
 
-    def _on_error(self, answer: Answer) -> None:
-        log_refused_write(self.listener.refusal_log, self.head, self._body, self._protocol.peer, answer)
+    def _on_error(self, response: HttpResponse) -> None:
+        log_refused_write(self.listener.refusal_log, self.head, self._body, self._protocol.peer, response)
 
     @property
     def has_no_end(self) -> bool:
-        """Whether the request is parked or has a streamed answer."""
+        """Whether the request is parked or has a streamed response."""
         return self.is_stream or (self._view_read is not None and self._view_read.is_parked)
 
     def end_step(self, start: bytes) -> None:
-        """``start`` is the beginning of the answer; empty if the client has left before its end."""
+        """``start`` is the beginning of the response; empty if the client has left before its end."""
         assert self.step is not None
         head = self.head
         if self.step.span is None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from rostra.common.hints import SAVED_READS
-from rostra.gateway.http.answer import KEEPS, LENGTH, Answer, Date, Header, encode_head
+from rostra.gateway.http.response import KEEPS, LENGTH, Date, Header, HttpResponse, encode_head
 
 MAX_BYTES: Final = 16 << 20
 KEY_BYTES: Final = 8192
@@ -36,12 +36,12 @@ class LastResponses:
         self._hits += 1
         return response
 
-    def keep(self, key: object, version: object, answer: Answer) -> None:
-        """``version`` must have been read before the answer was requested."""
-        self._size += len(answer.body) + KEY_BYTES
+    def keep(self, key: object, version: object, response: HttpResponse) -> None:
+        """``version`` must have been read before the response was requested."""
+        self._size += len(response.body) + KEY_BYTES
         if self._size <= MAX_BYTES:
-            start = encode_head(answer.status, (*answer.headers, *self._headers), self._second, LENGTH % len(answer.body), KEEPS)
-            self._responses[key] = version, start + answer.body
+            start = encode_head(response.status, (*response.headers, *self._headers), self._second, LENGTH % len(response.body), KEEPS)
+            self._responses[key] = version, start + response.body
 
     def clear(self) -> None:
         self._responses, self._size, self._second = {}, 0, self._date.now()

@@ -14,7 +14,7 @@ from rostra.common.model.small_reads import NearReads
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.gateway import metrics
 from rostra.gateway.api.base.route import Table
-from rostra.gateway.http.answer import Date
+from rostra.gateway.http.response import Date
 from rostra.gateway.reads.batches import Batch
 from rostra.gateway.reads.parking import Parking
 from rostra.gateway.reads.read import Read
@@ -40,7 +40,7 @@ SWEEP_AT_ONCE: Final = 1000
 HAND_OVER_S: Final = 1.0
 """In place of ``drain_s``, if another gateway serves the port meanwhile."""
 STOP_S: Final = 5.0
-"""How long answers in progress may take when the listener closes."""
+"""How long responses in progress may take when the listener closes."""
 
 
 class Member(Protocol):

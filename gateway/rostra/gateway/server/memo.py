@@ -69,9 +69,9 @@ class Memo:
         self._heads.clear()
         self._decisions.clear()
 
-    def find(self, data: bytes, *, may_answer: bool = False) -> tuple[Head, bytes] | bytes | None:
-        """Head and body, if ``data`` is one whole request with known headers. With ``may_answer``, the response instead if there is one at
-        once."""
+    def find(self, data: bytes, *, may_response: bool = False) -> tuple[Head, bytes] | bytes | None:
+        """Head and body, if ``data`` is one whole request with known headers. With ``may_response``, the response instead if there is one
+        at once."""
         if len(data) <= MAX_HEAD_BYTES and (head := self._heads.get(data)) is not None:
             return head, b""
         line, end = _ends(data)
@@ -81,7 +81,7 @@ class Memo:
         key: bytes | tuple[bytes, ...] = tuple(pieces)
         small = _SMALL_READ.fullmatch(data, 0, line) if self._at_once is not None and len(data) == end else None
         decision = small and self._decisions.get((key, small[1], small[3]))
-        if may_answer and small and decision and self._at_once and (response := self._at_once.response(decision, small[2], values)):
+        if may_response and small and decision and self._at_once and (response := self._at_once.response(decision, small[2], values)):
             return response
         known = self._headers.get(key) or self._headers.get(key := data[line:end])
         if known is None or len(data) - end != known.length or not (decision or _LINE.fullmatch(data, 0, line)):

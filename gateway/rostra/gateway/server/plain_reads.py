@@ -1,8 +1,8 @@
 """Small reads without a view or a task: keys, short lists of keys, and the first reads of a service or node (docs/architecture.md).
 
 The catalog selects the records with the permissions of the token, and the form of the read translates them. A catalog in this process that
-is fresh enough answers within the call. Otherwise the read takes one exchange: a name is a question of the hub, which keeps the answer for
-an outage, and the keys of one turn of the event loop share a call. A task takes over what is large or refused.
+is fresh enough answers within the call. Otherwise the read takes one exchange: a name is a question of the hub, which keeps the response
+for an outage, and the keys of one turn of the event loop share a call. A task takes over what is large or refused.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from msgspec import Struct
 from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import begin_request, may_begin_request
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix
+from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.keys import rule_name, rule_prefix
 from rostra.common.model.small_reads import FoundEntries, NearReads
 from rostra.common.model.topics import Topic, TopicKind
@@ -27,13 +27,13 @@ from rostra.common.rpc.caller import acting_for
 from rostra.common.tracing.steps import TRACES, is_recording
 from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.api.kv.key_requests import plain_key
-from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.response import HttpResponse
 from rostra.gateway.reads.large_lists import is_for_size
 from rostra.gateway.reads.plain import LONGEST_NAME, Form, KeyForm, NameForm
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.slices import SMALL
 from rostra.gateway.server.router import Head
-from rostra.views import answer as first
+from rostra.views import one_shot_view as first
 from rostra.views.access.callers import EVERYBODY, RecoveryPermissions, TokenPermissions
 from rostra.views.metrics import count_request
 from rostra.views.reader import Reading
@@ -55,7 +55,7 @@ class Asker(Protocol):
     is_gone: bool
     trace: str
 
-    def send(self, answer: Answer) -> None: ...
+    def send(self, response: HttpResponse) -> None: ...
 
     def fail(self, error: Exception) -> None: ...
 
@@ -106,8 +106,8 @@ class PlainReads:
 
     # A service or node
 
-    def name_now(self, form: NameForm, name: str, secret: str, permissions: TokenPermissions) -> Answer | None:
-        """The answer to the first read of a name, if the catalog of this process can give it within the call. A stale read is left to the
+    def name_now(self, form: NameForm, name: str, secret: str, permissions: TokenPermissions) -> HttpResponse | None:
+        """The response to the first read of a name, if the catalog of this process can give it within the call. A stale read is left to the
         views: they may lag, and it never goes back."""
         near, first_reads = self._near, self._reads.first_reads
         topic = Topic(form.kind, name, permissions.visible.get(form.kind, ""))
@@ -122,21 +122,21 @@ class PlainReads:
         found = contact and near.select(Topic(form.kind, name.lower()), secret)
         if contact is None or not isinstance(found, FoundEntries) or not (len(found.entries) <= SMALL or may_begin_request()):
             return None
-        view = first.Answer(topic, index=found.index, entries=found.entries)
+        view = first.OneShotView(topic, index=found.index, entries=found.entries)
         view.hides = found.hides
-        answer = form.answer(topic, view, contact, permissions)
+        response = form.answer(topic, view, contact, permissions)
         first_reads.note(topic)
         count_request()
-        return answer
+        return response
 
     def _read_name(self, cycle: Asker, form: NameForm, secret: str, permissions: TokenPermissions) -> bool:
         if self._near is None:
             topic = Topic(form.kind, cycle.head.tail, permissions.visible.get(form.kind, ""))
             tell = partial(self._told, cycle, form, topic, permissions)
             return self._is_plain(form, topic, permissions) and self._reader.ask(topic, tell, form.consistency)
-        if (answer := self.name_now(form, cycle.head.tail, secret, permissions)) is not None:
-            cycle.send(answer)
-        return answer is not None
+        if (response := self.name_now(form, cycle.head.tail, secret, permissions)) is not None:
+            cycle.send(response)
+        return response is not None
 
     def _is_plain(self, form: NameForm, topic: Topic, permissions: TokenPermissions) -> bool:
         """False if views have answered this read: their index may be below that of the topic, and an index never falls."""
@@ -167,7 +167,7 @@ class PlainReads:
         if is_for_size(error, form.consistency, self._reader.contact):
             cycle.answer_in_task()
         else:
-            cycle.send(self._reads.failed_answer(error))
+            cycle.send(self._reads.failed_response(error))
 
     # Keys
 
@@ -185,8 +185,8 @@ class PlainReads:
             if result and result.record and len(result.record.key) + len(result.record.value) <= VIEWED_BYTES:
                 self._reads_of[key] = reads + 1
 
-    def keys_now(self, form: KeyForm, name: bytes, secret: str) -> Answer | None:
-        """The answer, if the catalog of this process can give it within the call."""
+    def keys_now(self, form: KeyForm, name: bytes, secret: str) -> HttpResponse | None:
+        """The response, if the catalog of this process can give it within the call."""
         near = self._near
         if near is None or (form.is_list and not may_begin_request()) or (contact := near.fresh_now(form.consistency)) is None:
             return None
@@ -201,8 +201,8 @@ class PlainReads:
         if name is None or not (name or form.is_list):
             return False
         needs_span = cycle.trace and is_recording()
-        if self._near is not None and not needs_span and (answer := self.keys_now(form, name, secret)) is not None:
-            cycle.send(answer)
+        if self._near is not None and not needs_span and (response := self.keys_now(form, name, secret)) is not None:
+            cycle.send(response)
             return True
         if permissions is not EVERYBODY:  # so a refusal needs no server
             if not form.is_list:
@@ -218,7 +218,7 @@ class PlainReads:
 
     async def _ask(self, line: _Line) -> None:
         """Asks until the batch is answered, and then for the reads that came meanwhile. A call begins after its reads have arrived, so
-        its answer is fresh enough for each of them."""
+        its response is fresh enough for each of them."""
         batch: _Batch = {}
         try:
             while batch or self._filling[line]:

@@ -19,9 +19,9 @@ from rostra.common.net.sending import SendProgress
 from rostra.common.tracing.traces import STATE_KEY
 from rostra.errors import RostraError
 from rostra.gateway import metrics
-from rostra.gateway.http.answer import CLOSES, KEEPS, KEEPS_OLD, Answer, error_answer, text_answer
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.heads import CONTINUE, Refused, awaits_continue, bad_request, check_head, escape_line
+from rostra.gateway.http.response import CLOSES, KEEPS, KEEPS_OLD, HttpResponse, error_response, text_response
 from rostra.gateway.server import long_queries
 from rostra.gateway.server.clients import TOO_MANY, WAITING, Use
 from rostra.gateway.server.cycle import Cycle
@@ -39,7 +39,7 @@ STILL_SENDING: Final = frozenset({"header_bytes", "body_bytes"})
 """Reasons for a refusal after which most clients go on sending."""
 LINGER_S: Final = 1.0
 """How long the socket stays open after such a refusal; what arrives is dropped. If a packet met a closed socket, the client would lose the
-answer before it reads it (RFC 9112 section 9.6)."""
+response before it reads it (RFC 9112 section 9.6)."""
 HALF_OPEN_S: Final = 10.0
 """How long a client that has closed its sending side is still answered. A download that is in progress may take longer."""
 CLOSE_S: Final = 30.0
@@ -47,10 +47,10 @@ CLOSE_S: Final = 30.0
 BEGINNING: Final = b"HTTP/1.1 "
 PROBE_S: Final = 0.005
 """Time between the first two bytes of a probe. It doubles with each further one."""
-STOPS: Final = text_answer(500, "The agent is stopping, so no catalog answers")
+STOPS: Final = text_response(500, "The agent is stopping, so no catalog answers")
 """Consul's Go library and Patroni retry after 500, but not after 503: Vault would give up its lock. The last three words tell
 ``rostra.client``, also in its released versions, that the request had no effect and can be repeated."""
-STOPS_IN_WRITE: Final = text_answer(500, "The agent is stopping; the write may or may not have been applied")
+STOPS_IN_WRITE: Final = text_response(500, "The agent is stopping; the write may or may not have been applied")
 NO_QUEUE: Final[deque[Cycle]] = deque(maxlen=0)
 """Shared by all connections without a queued request, because a deque takes most of a KiB."""
 
@@ -72,7 +72,7 @@ class HttpProtocol(asyncio.Protocol):
         self._is_deaf = False
         """Whether all further bytes of the client are dropped."""
         self._has_ended = False
-        """Whether the last answer is sent."""
+        """Whether the last response is sent."""
         self._lingers = False
         self._is_active = True
         self._quiet_since = 0.0
@@ -140,7 +140,7 @@ class HttpProtocol(asyncio.Protocol):
         return self._current is not None and is_blocking(self._current.head)
 
     def finish(self) -> bool:
-        """Ends the connection. Returns True if it ends only after the answer that a handler is making."""
+        """Ends the connection. Returns True if it ends only after the response that a handler is making."""
         self._take_held()
         current = self._current
         if current is None or not current.is_started or current.is_stream or current.way != "route":
@@ -150,7 +150,7 @@ class HttpProtocol(asyncio.Protocol):
         return True
 
     def give_up(self) -> None:
-        """Ends the connection now, because the listener closes. The current request gets an error, unless its answer has begun."""
+        """Ends the connection now, because the listener closes. The current request gets an error, unless its response has begun."""
         current = self._current
         if current is not None and not self.transport.is_closing():
             metrics.REFUSED.labels("stopping").inc()
@@ -162,7 +162,7 @@ class HttpProtocol(asyncio.Protocol):
         self.close()
 
     def hand_over(self) -> bool:
-        """As ``finish``, but every request gets its answer. A blocking query gets it now, as if its time were up."""
+        """As ``finish``, but every request gets its response. A blocking query gets it now, as if its time were up."""
         self._take_held()
         current = self._current
         if current is None or current.is_stream:
@@ -211,7 +211,7 @@ class HttpProtocol(asyncio.Protocol):
         try:
             uses_memo = not self._in_message and (self._misses < MISSES or not self._misses % TRY_EVERY)
             is_free = self._current is None and self._writable is None and self._queue is NO_QUEUE and self.use is Use.ORDINARY
-            if not uses_memo or (known := self.listener.memo.find(data, may_answer=is_free and not self.listener.is_closing)) is None:
+            if not uses_memo or (known := self.listener.memo.find(data, may_response=is_free and not self.listener.is_closing)) is None:
                 self._parse(data, remembers=uses_memo)
             elif isinstance(known, bytes):
                 self._misses = 0
@@ -252,7 +252,7 @@ class HttpProtocol(asyncio.Protocol):
         while data:
             if self._parser is None:
                 self._parser = httptools.HttpRequestParser(self)
-                self._parser.set_dangerous_leniencies(lenient_data_after_close=True)  # else the request before such data has no answer
+                self._parser.set_dangerous_leniencies(lenient_data_after_close=True)  # else the request before such data has no response
             try:
                 self._parser.feed_data(data)
                 return
@@ -268,7 +268,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """The client sends no more, but may still read. Requests in progress are answered, unless the current one is parked or has a
-        streamed answer other than a download: such a client is mostly gone permanently."""
+        streamed response other than a download: such a client is mostly gone permanently."""
         self._take_held()
         self._write_due()
         current = self._current
@@ -287,8 +287,8 @@ class HttpProtocol(asyncio.Protocol):
             self.close()
 
     def _probe(self, cycle: Cycle) -> None:
-        """Finds out whether anybody waits for the answer to a read, by sending the bytes that every answer begins with one by one. A client
-        that is gone resets the connection after the first, so the next fails and the read is cancelled."""
+        """Finds out whether anybody waits for the response to a read, by sending the bytes that every response begins with one by one. A
+        client that is gone resets the connection after the first, so the next fails and the read is cancelled."""
         if cycle is self._current and not cycle.has_begun and self._sent_ahead < len(BEGINNING) and not self.transport.is_closing():
             self.transport.write(BEGINNING[self._sent_ahead : self._sent_ahead + 1])
             asyncio.get_running_loop().call_later(PROBE_S * 2**self._sent_ahead, self._probe, cycle)
@@ -313,7 +313,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def _refuse(self, why: str, status: int, text: str, headers: Mapping[str, str] | None = None) -> None:
         """Refuses the request that is being received, and ends the connection. Earlier requests are answered first. The connection closes
-        without the refusal if the current request is parked or has a streamed answer, or if the answer to this one has begun.
+        without the refusal if the current request is parked or has a streamed response, or if the response to this one has begun.
         ``headers`` are those of a request that has no cycle yet."""
         if self._is_deaf:
             return
@@ -324,10 +324,10 @@ class HttpProtocol(asyncio.Protocol):
             self.close()
             return
         self._lingers = why in STILL_SENDING
-        self._begin(Cycle(self, self.listener, head, CLOSES, ready=text_answer(status, text)))
+        self._begin(Cycle(self, self.listener, head, CLOSES, ready=text_response(status, text)))
 
     def _drop_unfinished(self) -> bool:
-        """Drops the request that is still being received. Returns False if its answer has begun."""
+        """Drops the request that is still being received. Returns False if its response has begun."""
         unfinished = self._receiving
         if unfinished is None:
             return True
@@ -373,7 +373,7 @@ class HttpProtocol(asyncio.Protocol):
         connection = CLOSES if self.listener.is_closing or not parser.should_keep_alive() else KEEPS_OLD if is_old else KEEPS
         if url == b"*" and method == "OPTIONS":  # asks about the server as a whole (RFC 9110 section 9.3.7)
             self._body_limit = BodyLimit(self.listener.limits.body_bytes)
-            cycle = Cycle(self, self.listener, Head(method, url, headers), connection, ready=Answer(200, ()))
+            cycle = Cycle(self, self.listener, Head(method, url, headers), connection, ready=HttpResponse(200, ()))
         else:
             cycle = self._open(self.listener.router.head(method, url, headers), connection, is_old=is_old, waits=waits)
         if self._body_limit is None:
@@ -404,7 +404,7 @@ class HttpProtocol(asyncio.Protocol):
     def _too_large(self, head: Head, limit: BodyLimit, size: int) -> Refused:
         """Logs the refusal here, because the cycle that sends it does not have the route."""
         refusal = limit.refusal(size).of(head.headers)
-        log_refused_write(self.listener.refusal_log, head, b"", self.peer, text_answer(refusal.status, refusal.text))
+        log_refused_write(self.listener.refusal_log, head, b"", self.peer, text_response(refusal.status, refusal.text))
         return refusal
 
     # Requests in order
@@ -436,7 +436,7 @@ class HttpProtocol(asyncio.Protocol):
                 listener.rates.admit(operation, of_own_client=True)
             cycle.awaits_continue = waits
         except RostraError as error:  # above a rate limit, or the query is invalid
-            cycle.ready = error_answer(error)
+            cycle.ready = error_response(error)
             if waits or limit is None:  # the body will not come, or may have any length
                 self._lingers, cycle.connection = True, CLOSES
         return cycle
@@ -510,7 +510,7 @@ class HttpProtocol(asyncio.Protocol):
             await asyncio.sleep(0)  # lets the loop report the end, which cancels the stream
 
     def on_answered(self, start: bytes) -> None:
-        """The current cycle calls this after its last byte. ``start`` is the beginning of its answer."""
+        """The current cycle calls this after its last byte. ``start`` is the beginning of its response."""
         done, self._current = self._current, None
         if done is None:  # the connection is lost
             return

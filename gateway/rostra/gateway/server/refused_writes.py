@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.response import HttpResponse
 from rostra.gateway.refusal_log import HEARTBEAT, REGISTRATION, RefusalLog
 from rostra.gateway.server.router import Head
 
@@ -26,7 +26,7 @@ EVENTS: Final = {
 _INVALID: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
 
-def log_refused_write(log: RefusalLog, head: Head, body: bytes | bytearray, client: str, error: Answer) -> None:
+def log_refused_write(log: RefusalLog, head: Head, body: bytes | bytearray, client: str, error: HttpResponse) -> None:
     """Logs the error response if the request is a registration or a heartbeat. ``body`` is what has been received of it."""
     if head.route is None or (event := EVENTS.get(head.route.path)) is None or log.is_limit_reached(event):
         return

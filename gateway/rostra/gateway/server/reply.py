@@ -1,4 +1,4 @@
-"""Sends the answer to one request: whole, or as a stream that is as fast as the client reads."""
+"""Sends the response to one request: whole, or as a stream that is as fast as the client reads."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from msgspec import Struct
 
 from rostra.common.tracing.traces import log_fields
 from rostra.errors import RostraError
-from rostra.gateway.http.answer import (
+from rostra.gateway.http.compression import LARGE_BYTES, accepts_gzip, compressed, compressed_now, is_worth_it
+from rostra.gateway.http.response import (
     CHUNKED,
     CLOSES,
     LENGTH,
     UNTIL_CLOSED,
-    Answer,
-    StreamedAnswer,
+    HttpResponse,
+    StreamedResponse,
     encode_head,
-    error_answer,
+    error_response,
     with_request_id,
 )
-from rostra.gateway.http.compression import LARGE_BYTES, accepts_gzip, compressed, compressed_now, is_worth_it
 from rostra.gateway.server.listener import HttpListener
 from rostra.gateway.server.request_log import without_secrets
 from rostra.gateway.server.router import Head
@@ -55,7 +55,7 @@ class ClientGone(Exception):
 
 
 class Reply(Struct, eq=False):
-    """The answer to the request with ``head``. ``connection`` is its ``Connection`` header. ``is_old``: the client speaks HTTP/1.0."""
+    """The response to the request with ``head``. ``connection`` is its ``Connection`` header. ``is_old``: the client speaks HTTP/1.0."""
 
     _protocol: Connection
     listener: HttpListener
@@ -64,12 +64,12 @@ class Reply(Struct, eq=False):
     is_old: bool = False
     has_begun: bool = False
     is_stream: bool = False
-    """Whether the answer is being sent in parts, so that it may have no end."""
+    """Whether the response is being sent in parts, so that it may have no end."""
     is_download: bool = False
     """Whether that stream is the finite response to a GET, such as a snapshot or a large list."""
     is_gone: bool = False
     trace: str = ""
-    """Of a followed request. Its ID is added to the answer last, because many requests share the bytes of one answer."""
+    """Of a followed request. Its ID is added to the response last, because many requests share the bytes of one answer."""
     _task: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:
@@ -83,24 +83,24 @@ class Reply(Struct, eq=False):
         if task is not None and (self.head.method == "GET" or self.is_stream):
             task.cancel()
 
-    def send_later(self, make: Callable[[], Awaitable[Answer | StreamedAnswer]]) -> None:
-        """Sends the answer that a task makes."""
+    def send_later(self, make: Callable[[], Awaitable[HttpResponse | StreamedResponse]]) -> None:
+        """Sends the response that a task makes."""
         self._task = self.listener.spawn(self._send_made(make))
 
-    async def _send_made(self, make: Callable[[], Awaitable[Answer | StreamedAnswer]]) -> None:
+    async def _send_made(self, make: Callable[[], Awaitable[HttpResponse | StreamedResponse]]) -> None:
         try:
-            answer = await make()
-            if isinstance(answer, StreamedAnswer):
-                await self._stream(answer)
+            response = await make()
+            if isinstance(response, StreamedResponse):
+                await self._stream(response)
             else:
-                self.send(answer)
+                self.send(response)
         except ClientGone:
             pass
         except Exception as error:
             self.fail(error)
 
     def fail(self, error: Exception) -> None:
-        """Answers with a ``RostraError``; any other exception is logged and becomes 500. If the answer has begun, the connection ends
+        """Answers with a ``RostraError``; any other exception is logged and becomes 500. If the response has begun, the connection ends
         instead: an incomplete answer must not look complete."""
         if not isinstance(error, RostraError):
             fields = {"method": self.head.method, "path": without_secrets(self.head.path), **log_fields(self.trace)}
@@ -109,28 +109,28 @@ class Reply(Struct, eq=False):
         if self.has_begun:
             self._protocol.close()
         else:
-            self.send(error_answer(error))
+            self.send(error_response(error))
 
-    def send(self, answer: Answer) -> None:
-        """Sends a whole answer, compressed if the client accepts that."""
-        if answer.status >= 400:
-            self._on_error(answer)
+    def send(self, response: HttpResponse) -> None:
+        """Sends a whole response, compressed if the client accepts that."""
+        if response.status >= 400:
+            self._on_error(response)
         encodings = self.head.headers.get("accept-encoding")
-        if encodings and is_worth_it(answer.headers, answer.body) and accepts_gzip(encodings):
-            if len(answer.body) >= LARGE_BYTES:
-                self.send_later(lambda: compressed(answer))
+        if encodings and is_worth_it(response.headers, response.body) and accepts_gzip(encodings):
+            if len(response.body) >= LARGE_BYTES:
+                self.send_later(lambda: compressed(response))
                 return
-            answer = compressed_now(answer)
-        headers = (*answer.headers, *self.listener.rules.headers)
-        start = encode_head(answer.status, headers, self.listener.date.now(), LENGTH % len(answer.body), self.connection)
-        if self.head.method == "HEAD":  # its answer has the length of the body, but not the body
+            response = compressed_now(response)
+        headers = (*response.headers, *self.listener.rules.headers)
+        start = encode_head(response.status, headers, self.listener.date.now(), LENGTH % len(response.body), self.connection)
+        if self.head.method == "HEAD":  # its response has the length of the body, but not the body
             self.write(start)
-        elif len(answer.body) < LARGE_BYTES:
-            self.write(start + answer.body)
+        elif len(response.body) < LARGE_BYTES:
+            self.write(start + response.body)
         else:
-            self.write(start, answer.body)
+            self.write(start, response.body)
 
-    def _on_error(self, answer: Answer) -> None:
+    def _on_error(self, response: HttpResponse) -> None:
         """Called before an error response is sent."""
 
     def write(self, encoded: bytes, large_body: bytes | memoryview = b"") -> None:
@@ -147,36 +147,36 @@ class Reply(Struct, eq=False):
             self._protocol.write(large_body)
         self._protocol.on_answered(encoded)
 
-    async def _stream(self, answer: StreamedAnswer) -> None:
+    async def _stream(self, response: StreamedResponse) -> None:
         try:
             if self.is_gone:
                 return
             if self.is_old:
                 self.connection = CLOSES
             framing = UNTIL_CLOSED if self.is_old else CHUNKED
-            start = encode_head(200, (*answer.headers, *self.listener.rules.headers), self.listener.date.now(), framing, self.connection)
+            start = encode_head(200, (*response.headers, *self.listener.rules.headers), self.listener.date.now(), framing, self.connection)
             if self.trace:
                 start = with_request_id(start, self.trace)
             self.has_begun = self.is_stream = True
-            self.is_download = answer.has_end and self.head.method == "GET"
+            self.is_download = response.has_end and self.head.method == "GET"
             self._protocol.write(start)
             if self.head.method != "HEAD":
-                await self._send_chunks(answer)
+                await self._send_chunks(response)
         finally:
-            if isinstance(answer.chunks, AsyncGenerator):
-                await answer.chunks.aclose()  # else what it holds is free only after the next garbage collection
+            if isinstance(response.chunks, AsyncGenerator):
+                await response.chunks.aclose()  # else what it holds is free only after the next garbage collection
         self._protocol.on_answered(start)
 
-    async def _send_chunks(self, answer: StreamedAnswer) -> None:
+    async def _send_chunks(self, response: StreamedResponse) -> None:
         protocol = self._protocol
         try:
-            async for chunk in answer.chunks:
+            async for chunk in response.chunks:
                 if chunk:  # an empty chunk would end the body
                     protocol.write(chunk if self.is_old else b"%x\r\n%b\r\n" % (len(chunk), chunk))
                     await protocol.drain()
         except RostraError as error:
             log.info("stream ended", extra={"error": str(error)})
-            if answer.has_end:
+            if response.has_end:
                 raise
         if not self.is_old:
             protocol.write(b"0\r\n\r\n")

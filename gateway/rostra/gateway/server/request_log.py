@@ -43,7 +43,7 @@ class RequestLog:
         self.is_enabled = FINISHED.is_enabled
 
     def add(self, request: StartedRequest, head: bytes, client: tuple[str, int] | None, trace: str = "") -> None:
-        """Logs a request whose answer was written. ``head`` is the beginning of the answer."""
+        """Logs a request whose response was written. ``head`` is the beginning of the response."""
         if not self._answered:
             asyncio.get_running_loop().call_soon(self._write)
         self._answered.append((request, head, client, time.perf_counter(), trace))

@@ -16,16 +16,16 @@ from rostra.common.listener.write_queue import WriteQueue
 from rostra.common.loop.time_slices import begin_request, take_turn
 from rostra.errors import Unavailable
 from rostra.gateway.api.base.route import Route, Table, allow
-from rostra.gateway.http.answer import VARY, Answer, Header, HttpError, StreamedAnswer, text_answer
 from rostra.gateway.http.heads import Refused, split_target
 from rostra.gateway.http.request import NO_PARAMETERS, Parameters, Request, clean_path, decode_path
+from rostra.gateway.http.response import VARY, Header, HttpError, HttpResponse, StreamedResponse, text_response
 from rostra.gateway.reads.plain import Form, KeyForm, form_of
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.resultsets import MAX_RESULT_SETS
 from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.rules import READING_METHODS, Rules
-from rostra.gateway.server.unserved import unserved_answer
+from rostra.gateway.server.unserved import unserved_response
 from rostra.gateway.settings import GatewaySettings
 from rostra.views.access.callers import TokenPermissions
 
@@ -153,8 +153,8 @@ class Router:
         self.forms.clear()
         self._key_reads.clear()
 
-    def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[Answer | StreamedAnswer]:
-        """The answer of the route to an admitted request. Raises ``RostraError``."""
+    def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[HttpResponse | StreamedResponse]:
+        """The response of the route to an admitted request. Raises ``RostraError``."""
         assert head.route is not None
         if head.route.is_trivial and not head.query:  # with ?dc, it calls a server
             return head.route.handle(request)
@@ -162,7 +162,7 @@ class Router:
         run = self._run_queued if is_queued and self._writes.covers(request.parameters.get("dc")) else self._run
         return run(head, request, may_block=may_block)
 
-    async def _run_queued(self, head: Head, request: Request, *, may_block: bool) -> Answer | StreamedAnswer:
+    async def _run_queued(self, head: Head, request: Request, *, may_block: bool) -> HttpResponse | StreamedResponse:
         size = len(request.body)
         if not self._writes.try_start(size):
             await self._writes.wait(size)
@@ -171,7 +171,7 @@ class Router:
         finally:
             self._writes.finish(size)
 
-    async def _run(self, head: Head, request: Request, *, may_block: bool) -> Answer | StreamedAnswer:
+    async def _run(self, head: Head, request: Request, *, may_block: bool) -> HttpResponse | StreamedResponse:
         assert head.route is not None
         if request.body and head.route.is_long(request.body):
             await begin_request()
@@ -180,9 +180,9 @@ class Router:
             await take_turn(head.route.path)
         return await (self._reads.answer(read, may_block=may_block) if isinstance(read, Read) else head.route.handle(request))
 
-    async def answer_without_route(self, head: Head) -> Answer | StreamedAnswer | None:
-        """The answer that needs neither a token nor a route. None if the route of the head must answer."""
-        page: Answer | StreamedAnswer | None = None
+    async def answer_without_route(self, head: Head) -> HttpResponse | StreamedResponse | None:
+        """The response that needs neither a token nor a route. None if the route of the head must answer."""
+        page: HttpResponse | StreamedResponse | None = None
         if head.raw_path == b"/" or (head.raw_path + b"/").startswith(self._console_path):
             page = await self._console.answer(head.method, head.raw_path, head.query, head.headers)
         if page is not None or head.route is not None:
@@ -192,15 +192,15 @@ class Router:
         found = self._table.find(head.path)
         if found is None:
             lacks_slash = head.path + "/" in self._table.by_path
-            unserved = unserved_answer(head.path, has_access_control=self._guard.is_configured)
-            return unserved or (_moved(head, quote(head.path) + "/") if lacks_slash else Answer(404))
+            unserved = unserved_response(head.path, has_access_control=self._guard.is_configured)
+            return unserved or (_moved(head, quote(head.path) + "/") if lacks_slash else HttpResponse(404))
         allowed = (b"Allow", allow(found[1]))
         if head.method == "OPTIONS":
-            return Answer(200, (allowed, VARY))
-        return text_answer(405, f"method {head.method} not allowed", (allowed,))
+            return HttpResponse(200, (allowed, VARY))
+        return text_response(405, f"method {head.method} not allowed", (allowed,))
 
-    async def _ask(self, path: str, query: str) -> Answer | StreamedAnswer | None:
-        """The answer to a GET without a token. None if the path is not served. Raises ``RostraError``."""
+    async def _ask(self, path: str, query: str) -> HttpResponse | StreamedResponse | None:
+        """The response to a GET without a token. None if the path is not served. Raises ``RostraError``."""
         head = self.head("GET", f"{path}?{query}".encode("latin-1"), {})
         if head.route is None or self._rules.is_blocked(path):
             return None
@@ -228,24 +228,24 @@ def is_redirected(raw_path: bytes) -> bool:
     return not raw_path.startswith(_BEFORE_KEYS) and clean_path(raw_path) != raw_path
 
 
-def _to_clean_path(head: Head) -> Answer:
+def _to_clean_path(head: Head) -> HttpResponse:
     """Redirects a path with empty or dotted segments to the clean one, as Consul's server does. A write of a key is refused instead: some
     clients follow a redirect without the body, and would write an empty value."""
     clean = clean_path(head.raw_path)
     if clean.startswith(KEYS) and head.method not in READING_METHODS:
-        return text_answer(400, f"The path must begin with {KEYS.decode()}")
+        return text_response(400, f"The path must begin with {KEYS.decode()}")
     return _moved(head, quote(clean, safe="/:@!$&'()*+,;=~-._%"))
 
 
-def _moved(head: Head, path: str) -> Answer:
-    """A redirect to ``path``, which is escaped. Only the answer to a GET has a text, as in Consul."""
+def _moved(head: Head, path: str) -> HttpResponse:
+    """A redirect to ``path``, which is escaped. Only the response to a GET has a text, as in Consul."""
     location = path + (f"?{head.query.decode('latin-1')}" if head.query else "")
     where: Header = (b"Location", location.encode("latin-1", "replace"))
     if head.method != "GET":
-        return Answer(301, (where,))
+        return HttpResponse(301, (where,))
     text = location.replace("&", "&amp;").replace('"', "&#34;").replace("'", "&#39;").replace("<", "&lt;").replace(">", "&gt;")
     body = f'<a href="{text}">Moved Permanently</a>.\n\n'.encode()
-    return Answer(301, ((b"Content-Type", b"text/html; charset=utf-8"), where), body)
+    return HttpResponse(301, ((b"Content-Type", b"text/html; charset=utf-8"), where), body)
 
 
 def is_blocking(head: Head) -> bool:

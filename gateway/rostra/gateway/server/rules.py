@@ -1,4 +1,4 @@
-"""Checks of every request that come before its token, and the headers of every answer."""
+"""Checks of every request that come before its token, and the headers of every response."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from rostra.gateway.api.agent import dns_over_https
-from rostra.gateway.http.answer import ACL_POLICY, TEXT, VARY, Answer, Header, text_answer
 from rostra.gateway.http.browsers import WebPages
 from rostra.gateway.http.request import clean_path
+from rostra.gateway.http.response import ACL_POLICY, TEXT, VARY, Header, HttpResponse, text_response
 from rostra.gateway.settings import GatewaySettings
 
 READING_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
@@ -17,7 +17,7 @@ LOGIN_PATHS: Final = frozenset({"/v1/acl/oidc/callback", "/v1/acl/logout"})
 
 
 class Rules:
-    """The rules of one listener. ``headers`` are added to each answer."""
+    """The rules of one listener. ``headers`` are added to each response."""
 
     def __init__(self, settings: GatewaySettings) -> None:
         configured = ((_header_bytes(name), _header_bytes(value)) for name, value in settings.response_headers.items())
@@ -29,19 +29,19 @@ class Rules:
 
     def refusal(
         self, method: str, path: str, client: str, headers: Mapping[str, str], *, is_tls: bool, is_question: bool = False
-    ) -> Answer | None:
+    ) -> HttpResponse | None:
         """403 for a blocked endpoint, a write from an address that may not write, or a request that a web page may not make; else None.
         DNS over HTTPS is exempt from the last two, because browsers send these requests themselves. Web pages may ask a question as
         they may read."""
         if self._blocked and self.is_blocked(path):
-            return text_answer(403, "Endpoint is blocked by agent configuration")
+            return text_response(403, "Endpoint is blocked by agent configuration")
         if path == dns_over_https.PATH:
             return None
         writes = method not in READING_METHODS
         if writes and self._writers and not self._may_write(client):
-            return Answer(403, (TEXT, VARY))
+            return HttpResponse(403, (TEXT, VARY))
         reason = self.pages.refusal(headers, writes=writes and not is_question, is_tls=is_tls, is_login=path in LOGIN_PATHS, method=method)
-        return text_answer(403, reason) if reason else None
+        return text_response(403, reason) if reason else None
 
     def is_blocked(self, path: str) -> bool:
         """Whether a path prefix in ``http_config.block_endpoints`` covers the path, or the normalized key that a read falls back to."""

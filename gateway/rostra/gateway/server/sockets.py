@@ -106,7 +106,7 @@ class Sockets:
         )
 
     async def stop(self, *, has_successor: bool = False) -> None:
-        """Accepts no more connections, and closes the open ones after their answers. ``has_successor``: as in ``HttpListener.stop``."""
+        """Accepts no more connections, and closes the open ones after their responses. ``has_successor``: as in ``HttpListener.stop``."""
         await self._taken.close()
         is_shared = self._ports.is_shared()
         await asyncio.gather(*(server.finish() for server in self._servers))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from rostra.gateway.http.answer import Answer, text_answer
+from rostra.gateway.http.response import HttpResponse, text_response
 
 UNSERVED: Final = {
     "/v1/config": "configuration entries",
@@ -37,16 +37,16 @@ LEGACY: Final = frozenset({"create", "update", "destroy", "info", "clone", "list
 """The endpoints below ``/v1/acl`` for the tokens of Consul before 1.4. Consul has removed them."""
 
 
-def unserved_answer(path: str, *, has_access_control: bool) -> Answer | None:
-    """The answer for a path that is not in the table of routes. None if Consul does not have the path either."""
+def unserved_response(path: str, *, has_access_control: bool) -> HttpResponse | None:
+    """The response for a path that is not in the table of routes. None if Consul does not have the path either."""
     if not has_access_control and any(path == each or path.startswith(f"{each}/") for each in OF_ACCESS_CONTROL):
-        return text_answer(401, "ACL support disabled")
+        return text_response(401, "ACL support disabled")
     parts = path.split("/")
     if path.startswith("/v1/acl/") and parts[3] in LEGACY:
         # The rest of the path is a secret.
-        return text_answer(410, f"/v1/acl/{parts[3]} belongs to the tokens of Consul before 1.4: use /v1/acl/token and /v1/acl/policy")
+        return text_response(410, f"/v1/acl/{parts[3]} belongs to the tokens of Consul before 1.4: use /v1/acl/token and /v1/acl/policy")
     for length in (5, 4, 3):
         feature = UNSERVED.get("/".join(parts[:length]))
         if feature is not None:
-            return text_answer(501, f"{path} is not served: rostra does not have {feature}; see docs/reference/differences.md")
+            return text_response(501, f"{path} is not served: rostra does not have {feature}; see docs/reference/differences.md")
     return None

@@ -1,4 +1,4 @@
-"""A catalog read that is answered without a task: at once, when a barrier is answered, or when its answer changes."""
+"""A catalog read that is answered without a task: at once, when a barrier is answered, or when its response changes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency
 from rostra.errors import PermissionDenied, RostraError
-from rostra.gateway.http.answer import KEEPS
+from rostra.gateway.http.response import KEEPS
 from rostra.gateway.reads.large_lists import is_for_size
 from rostra.gateway.reads.parking import Parked
 from rostra.gateway.reads.read import Read
@@ -22,12 +22,12 @@ from rostra.views.reader import Reading
 
 
 class ViewRead(Struct, eq=False):
-    """``_read`` was prepared for ``_permissions``. If these change, or the read is slow, ``_answer_in_task`` takes the request over."""
+    """``_read`` was prepared for ``_permissions``. If these change, or the read is slow, ``_response_in_task`` takes the request over."""
 
     _reply: Reply
     _read: Read
     _permissions: TokenPermissions
-    _answer_in_task: Callable[..., None]
+    _response_in_task: Callable[..., None]
     _may_block: bool
     _forget: Callable[[], None] | None = None
     _parked: Parked | None = None
@@ -40,7 +40,7 @@ class ViewRead(Struct, eq=False):
         if read.options.max_stale_s:
             read = self._read = read.at(listener.reads.reader.contact)
         if read.near or (not read.results.index and read in listener.reads.first_reads):
-            self._answer_in_task(may_block=self._may_block)
+            self._response_in_task(may_block=self._may_block)
         elif read.consistency is not Consistency.STALE:
             listener.batches[read.consistency].join(self)
         elif self.shared_read is not None and (encoded := listener.cached_response(read)):
@@ -49,7 +49,7 @@ class ViewRead(Struct, eq=False):
             self.answer_from_views(None)
 
     def leave(self) -> None:
-        """Ends the parking without an answer."""
+        """Ends the parking without a response."""
         parked, self._parked = self._parked, None  # breaks a reference cycle, so that neither waits for the garbage collector
         if parked is not None:
             parked.leave()
@@ -65,7 +65,7 @@ class ViewRead(Struct, eq=False):
 
     @property
     def is_parked(self) -> bool:
-        """Whether the request waits for its answer to change."""
+        """Whether the request waits for its response to change."""
         return self._parked is not None
 
     @property
@@ -81,9 +81,9 @@ class ViewRead(Struct, eq=False):
         if not isinstance(error, RostraError):
             self._reply.fail(error)
         elif read.lookup.listing and is_for_size(error, read.consistency, reads.reader.contact):
-            self._answer_in_task(may_block=self._may_block)
+            self._response_in_task(may_block=self._may_block)
         else:
-            self._reply.send(reads.failed_answer(error))
+            self._reply.send(reads.failed_response(error))
 
     def reached(self, future: asyncio.Future[Barrier]) -> None:
         """Continues after a barrier that has failed, or if the request shares its response with no other."""
@@ -96,14 +96,14 @@ class ViewRead(Struct, eq=False):
         if self._reply.is_gone:
             return
         if future.cancelled():
-            self._answer_in_task(may_block=self._may_block)
+            self._response_in_task(may_block=self._may_block)
         elif isinstance(error := future.exception(), Exception):
             self.fail(error)
         else:
             self.answer_from_views(future.result())
 
     def answer_from_views(self, barrier: Barrier | None) -> None:
-        """Answers from the views, parks the request until its answer changes, or leaves it to a task."""
+        """Answers from the views, parks the request until its response changes, or leaves it to a task."""
         if self._reply.is_gone:
             return
         read = self._read
@@ -136,7 +136,7 @@ class ViewRead(Struct, eq=False):
         read = self._read
         can_go_on = can_park if self._may_block else has_turn  # a blocking query waits for no turn: it would stay a task, and not be parked
         if reading is None or not is_quick(read, reading.views) or not can_go_on(read, reading.views):
-            self._answer_in_task(may_block=self._may_block)
+            self._response_in_task(may_block=self._may_block)
         elif self._may_block and not read.results.refresh(reading.views).is_due(read.options.index):
             self._park()
         else:
@@ -154,41 +154,41 @@ class ViewRead(Struct, eq=False):
     def _permissions_changed(self) -> None:
         """Answers a parked request with what the token may see now, or with an error."""
         self.leave()
-        self._answer_in_task(may_block=False)
+        self._response_in_task(may_block=False)
 
-    def _due(self, reading: Reading | None, answers: dict[Read, bytes]) -> None:
-        """Ends the parking: the answer changed, or, without a reading, the time is up. Then the read starts once more."""
+    def _due(self, reading: Reading | None, responses: dict[Read, bytes]) -> None:
+        """Ends the parking: the response changed, or, without a reading, the time is up. Then the read starts once more."""
         self._parked, self._may_block = None, False
         self._forget_permissions()
         if reading is None:
             self.start()
-        elif self._reply.connection is KEEPS and (known := answers.get(self._read)):
+        elif self._reply.connection is KEEPS and (known := responses.get(self._read)):
             self.write(known)
         else:
-            self._send(reading, answers)
+            self._send(reading, responses)
 
-    def _send(self, reading: Reading, answers: dict[Read, bytes]) -> None:
+    def _send(self, reading: Reading, responses: dict[Read, bytes]) -> None:
         read, reply, listener = self._read, self._reply, self._reply.listener
         if not listener.reads.can_render_at_once(read, reading):
             reply.send_later(partial(listener.reads.render_in_slices, read, reading))
         elif reply.connection is KEEPS:
-            encoded = answers[read] = listener.reads.encoded_response(read, reading, listener.date.now(), listener.rules.headers)
+            encoded = responses[read] = listener.reads.encoded_response(read, reading, listener.date.now(), listener.rules.headers)
             reply.write(encoded)
         else:
             reply.send(listener.reads.render(read, reading))
 
 
 class KeyViewRead(ViewRead, eq=False):
-    """A repeated read of one key. Unless its view is fresh and has the key, ``_answer_in_task`` asks the catalog as usual."""
+    """A repeated read of one key. Unless its view is fresh and has the key, ``_response_in_task`` asks the catalog as usual."""
 
     def write(self, encoded: bytes) -> None:
         if encoded.startswith(b"HTTP/1.1 200"):
             self._reply.write(encoded)
         else:
-            self._answer_in_task()
+            self._response_in_task()
 
     def answer_from_views(self, barrier: Barrier | None) -> None:
-        self._answer_in_task()
+        self._response_in_task()
 
     def fail(self, error: Exception) -> None:
         self._reply.fail(error)

@@ -12,12 +12,12 @@ from ipaddress import ip_address
 from cryptography import x509
 
 from rostra.agent.admission.environment import REAL, Environment
-from rostra.agent.admission.exchange import Answer, Renew, Request, ShowAuthority
+from rostra.agent.admission.exchange import AdmissionResponse, Renew, Request, ShowAuthority
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.outcomes import NOT_RENEWED, RENEWALS, Failures, note_renewal
 from rostra.agent.admission.report_times import ReportTimes
-from rostra.agent.admission.servers import first_answer
+from rostra.agent.admission.servers import first_response
 from rostra.agent.tls.authority import first_certificate
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
@@ -110,18 +110,18 @@ class AutoEncrypt:
         key = await on_disk(self._keys.public_key)
         request = Renew(self._identity.name, key.decode(), self._token(), admission.dns_san, admission.ip_san)
         try:
-            answer = await first_answer((each.address for each in issuers), lambda address: self._ask(address, request))
+            response = await first_response((each.address for each in issuers), lambda address: self._ask(address, request))
         except PermissionDenied:
             with suppress(RostraError):  # a refusal can last, and programs still need the CAs of new servers
                 await self._store_authorities()
             raise
-        await on_disk(self._keys.keep_certificate, answer.certificate, answer.authority)
+        await on_disk(self._keys.keep_certificate, response.certificate, response.authority)
         self._issued_by = await on_disk(self._keys.authority_name)
         self._has_old_names = False
         await self._load()
         note_renewal(self._own, self._environment.date())
 
-    async def _ask(self, address: str, request: Request) -> Answer:
+    async def _ask(self, address: str, request: Request) -> AdmissionResponse:
         """Verifies the server as a connection to its server port would."""
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         context.check_hostname = self._own.settings.verify_server_hostname

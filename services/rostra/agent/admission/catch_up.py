@@ -21,7 +21,7 @@ ADVICE: Final = "if no other catalog is running, stop this process, and copy the
 
 
 class CatchUp:
-    """For the time in which the process waits for the first answer of gossip."""
+    """For the time in which the process waits for the first response of gossip."""
 
     def __init__(self, settings: Settings, certificates: ProcessCertificates, gossip: GossipClient) -> None:
         assert certificates.internal_rpc is not None

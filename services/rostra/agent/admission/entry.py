@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rostra.agent.admission.environment import REAL, Environment
-from rostra.agent.admission.exchange import Admit, Answer
+from rostra.agent.admission.exchange import AdmissionResponse, Admit
 from rostra.agent.admission.joining_node import AdmitFor, JoiningNode, any_server
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.one_directory import has_catalogs_directory, only_writer, wait_for_files
@@ -162,8 +162,8 @@ async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, 
     invite = file.invite(for_servers=True)
     joining_node = JoiningNode(settings, invite, environment)
     if not settings.server.voters_expected:
-        if answer := await joining_node.admitted_unless_new(_admission_request(settings, keys, invite)):
-            _keep_admission(settings, keys, invite, answer)
+        if response := await joining_node.admitted_unless_new(_admission_request(settings, keys, invite)):
+            _keep_admission(settings, keys, invite, response)
             return
     elif await joining_node.finds_cluster():
         await _join(settings, keys, invite, environment)
@@ -221,8 +221,8 @@ async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None,
     if settings.admission.node_key:
         cluster_secrets, datacenter, backup = _secrets_to_begin_with(loaded)
         invite = Invite((), cluster_secrets.fingerprints[0], "", True, 0, datacenter, cluster_secrets.domain)
-        if answer := await JoiningNode(settings, invite, environment).recognised(cluster_secrets.epoch):
-            _keep_admission(settings, keys, invite, answer)
+        if response := await JoiningNode(settings, invite, environment).recognised(cluster_secrets.epoch):
+            _keep_admission(settings, keys, invite, response)
             return
         await _refuse_second_cluster(settings, environment)
     else:
@@ -296,8 +296,8 @@ def _address_line(settings: Settings) -> str:
 
 
 async def _join(settings: Settings, keys: NodeKeys, invite: Invite, environment: Environment) -> None:
-    answer = await JoiningNode(settings, invite, environment).admitted(_admission_request(settings, keys, invite))
-    _keep_admission(settings, keys, invite, answer)
+    response = await JoiningNode(settings, invite, environment).admitted(_admission_request(settings, keys, invite))
+    _keep_admission(settings, keys, invite, response)
 
 
 def _admission_request(settings: Settings, keys: NodeKeys, invite: Invite) -> AdmitFor:
@@ -306,24 +306,24 @@ def _admission_request(settings: Settings, keys: NodeKeys, invite: Invite) -> Ad
     return partial(signed, replace(request, is_edge=settings.roles.is_replica), keys.directory.key.read_bytes())
 
 
-def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: Answer) -> None:
+def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, response: AdmissionResponse) -> None:
     directory = keys.directory
-    if answer.heritage is not None:
-        _inherit(keys, answer.heritage, invite.datacenter)
+    if response.heritage is not None:
+        _inherit(keys, response.heritage, invite.datacenter)
     else:
-        keys.keep_certificate(answer.certificate, answer.authority)
+        keys.keep_certificate(response.certificate, response.authority)
         if not settings.roles.is_replica:
-            keys.keep_gossip_keys(answer.gossip_keys, is_server=False)
+            keys.keep_gossip_keys(response.gossip_keys, is_server=False)
     credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=invite.datacenter,
         domain=invite.domain,
-        is_server=answer.heritage is not None,
+        is_server=response.heritage is not None,
         fingerprint=invite.fingerprint,
         token=_chosen_secret(settings, directory.token),
-        servers=answer.servers,
-        epoch=answer.epoch,
-        issuers=answer.issuers,
+        servers=response.servers,
+        epoch=response.epoch,
+        issuers=response.issuers,
         shares_key=bool(settings.admission.node_key),
     )
     directory.write_credentials(credentials)

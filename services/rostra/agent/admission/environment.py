@@ -8,7 +8,7 @@ from ssl import SSLContext
 from typing import Final, NamedTuple
 
 from rostra.agent.admission import exchange
-from rostra.agent.admission.exchange import Answer, Request
+from rostra.agent.admission.exchange import AdmissionResponse, Request
 from rostra.agent.tls.material import utc_now
 
 
@@ -17,7 +17,7 @@ class Environment(NamedTuple):
 
     date: Callable[[], datetime] = utc_now
     """The wall clock, for certificates and invitations."""
-    ask: Callable[[str, SSLContext, str, Request | Callable[[bytes], Request]], Awaitable[Answer]] = exchange.ask
+    ask: Callable[[str, SSLContext, str, Request | Callable[[bytes], Request]], Awaitable[AdmissionResponse]] = exchange.ask
     """The way to an admission port."""
 
 

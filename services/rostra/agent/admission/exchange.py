@@ -17,7 +17,7 @@ from rostra.errors import PermissionDenied, Unavailable
 
 MAX_LINE_BYTES: Final = 16 * 1024
 CONNECT_S: Final = 3.0
-ANSWER_S: Final = 20.0
+RESPONSE_S: Final = 20.0
 """Above the hold time, for which a server may wait for a leader."""
 MAX_REFERRED: Final = 5
 
@@ -85,7 +85,7 @@ class Renew(_Secret, frozen=True, tag="renew"):
     quiet: bool = False
     """Only fetches: the server notes nothing, so the report confirms no epoch."""
     member_of: Annotated[str, msgspec.Meta(max_length=64)] = ""
-    """The last ``Answer.cluster``. With it, a refusal tells a new cluster from a removal."""
+    """The last ``AdmissionResponse.cluster``. With it, a refusal tells a new cluster from a removal."""
     replica_state: Annotated[str, msgspec.Meta(max_length=64)] = ""
     """``CONNECTED``, ``DISCONNECTED`` or ``STOPPED``. With ``quiet``, the request is a heartbeat, and fetches nothing."""
 
@@ -93,13 +93,13 @@ class Renew(_Secret, frozen=True, tag="renew"):
 Request: TypeAlias = ShowAuthority | Admit | AdmitLink | Renew
 
 
-class Answer(_Secret, frozen=True, omit_defaults=True):
+class AdmissionResponse(_Secret, frozen=True, omit_defaults=True):
     """With an ``error``, only a referral sets ``issuers``; ``is_final``: no server would answer differently.
 
     A client gets ``certificate`` with the bridges, the trusted ``authority`` or two, and ``gossip_keys``. A server gets ``heritage``.
     ``servers`` has gossip addresses.
 
-    The answer to a report has an ``epoch`` only if the log has the secrets. ``authorities`` then has the fingerprints of all."""
+    The response to a report has an ``epoch`` only if the log has the secrets. ``authorities`` then has the fingerprints of all."""
 
     error: str = ""
     is_final: bool = False
@@ -117,7 +117,7 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     knows_edges: bool = False
     """With the authorities: the server reads ``Admit.is_edge``. An older one would admit a replica as a client."""
     cluster: str = ""
-    """With an ``epoch``, in the answer to a report: the short ID of the cluster."""
+    """With an ``epoch``, in the response to a report: the short ID of the cluster."""
     is_recorded: bool = False
     """In the response to a heartbeat: the state was recorded. A server of version 0.6 ignores it."""
     knows_links: bool = False
@@ -128,7 +128,7 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     """For a link: the addresses of the server ports, in the order of ``issuers``."""
 
 
-async def ask(address: str, context: ssl.SSLContext, name: str, request: Request | Callable[[bytes], Request]) -> Answer:
+async def ask(address: str, context: ssl.SSLContext, name: str, request: Request | Callable[[bytes], Request]) -> AdmissionResponse:
     """Sends the request after the handshake has verified what ``context`` demands, with ``name`` as the name of the server. A function
     makes the request from the server's certificate, in DER. Raises ``PermissionDenied`` for a final refusal, and otherwise
     ``Unavailable``."""
@@ -139,9 +139,9 @@ async def ask(address: str, context: ssl.SSLContext, name: str, request: Request
         try:
             if callable(request):
                 request = request(writer.get_extra_info("ssl_object").getpeercert(binary_form=True))
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_S):
                 write_if_open(writer, msgspec.json.encode(request) + b"\n")
-                answer = msgspec.json.decode(await reader.readuntil(), type=Answer)
+                response = msgspec.json.decode(await reader.readuntil(), type=AdmissionResponse)
         finally:
             writer.transport.abort()
     except ssl.SSLCertVerificationError as error:
@@ -150,15 +150,15 @@ async def ask(address: str, context: ssl.SSLContext, name: str, request: Request
         raise Unavailable(f"{address}: {error.strerror or 'no answer'}") from None
     except (EOFError, ValueError, OverflowError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):
         raise Unavailable(f"{address}: no answer of an admission port") from None
-    return checked(address, request, answer)
+    return checked(address, request, response)
 
 
-def checked(address: str, request: Request, answer: Answer) -> Answer:
-    """Returns the answer, or raises its error like ``ask``."""
-    if answer.error and answer.issuers:
-        raise Referred(address, answer.issuers)
-    if answer.error and isinstance(request, ShowAuthority):  # the server may be unverified, so its words are not repeated
+def checked(address: str, request: Request, response: AdmissionResponse) -> AdmissionResponse:
+    """Returns the response, or raises its error like ``ask``."""
+    if response.error and response.issuers:
+        raise Referred(address, response.issuers)
+    if response.error and isinstance(request, ShowAuthority):  # the server may be unverified, so its words are not repeated
         raise Unavailable(f"{address}: it shows no authority")
-    if answer.error:
-        raise PermissionDenied(answer.error) if answer.is_final else Unavailable(f"{address}: {answer.error}")
-    return answer
+    if response.error:
+        raise PermissionDenied(response.error) if response.is_final else Unavailable(f"{address}: {response.error}")
+    return response

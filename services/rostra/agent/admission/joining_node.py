@@ -14,10 +14,10 @@ from typing import Final, TypeAlias
 from cryptography.x509 import InvalidVersion
 
 from rostra.agent.admission.environment import REAL, Environment
-from rostra.agent.admission.exchange import Admit, Answer, Renew, ShowAuthority
+from rostra.agent.admission.exchange import AdmissionResponse, Admit, Renew, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.proof import signed
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_response, own_ports
 from rostra.agent.tls.authority import fingerprint, first_certificate, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.invitation import Invite
@@ -56,27 +56,27 @@ class JoiningNode:
         self._logged = ""
         self._has_met_founder = False
 
-    async def admitted(self, request: AdmitFor) -> Answer:
+    async def admitted(self, request: AdmitFor) -> AdmissionResponse:
         """Asks until a server decides. Raises ``RostraError`` for a refusal."""
-        while (answer := await self.ask_once(request)) is None:  # noqa: ASYNC110
+        while (response := await self.ask_once(request)) is None:  # noqa: ASYNC110
             await asyncio.sleep(TRY_AGAIN_S)
-        return answer
+        return response
 
-    async def admitted_unless_new(self, request: AdmitFor) -> Answer | None:
+    async def admitted_unless_new(self, request: AdmitFor) -> AdmissionResponse | None:
         """Like ``admitted``, but returns None if the only servers that respond are still waiting for their bootstrap."""
-        while (answer := await self.ask_once(request)) is None:
+        while (response := await self.ask_once(request)) is None:
             with suppress(OtherAuthority):
                 if self._has_met_founder and not await self.finds_cluster():
                     return None
             self._has_met_founder = False
             await asyncio.sleep(TRY_AGAIN_S)
-        return answer
+        return response
 
-    async def ask_once(self, request: AdmitFor) -> Answer | None:
+    async def ask_once(self, request: AdmitFor) -> AdmissionResponse | None:
         """Like ``admitted``, but returns None if no server can decide now."""
         addresses = await self._addresses()
         try:
-            return await first_answer(addresses, lambda address: self._ask(address, request))
+            return await first_response(addresses, lambda address: self._ask(address, request))
         except PermissionDenied as error:
             advice = "" if self._settings.admission.invite else f". If {self._source} is outdated, {self._advice}"
             raise RostraError(f"{self._flag}: {error}{advice}") from None
@@ -110,7 +110,7 @@ class JoiningNode:
 
         async def has_begun(address: str) -> bool:
             try:
-                await first_answer([address], self._authority_at)
+                await first_response([address], self._authority_at)
             except NoAnswer as failure:
                 others.extend(each for each in failure.reasons if isinstance(each, OtherAuthority))
                 return False
@@ -121,59 +121,59 @@ class JoiningNode:
             raise OtherAuthority(f"{self._flag}: {others[0]}")
         return is_found
 
-    async def recognised(self, epoch: int) -> Answer | None:
+    async def recognised(self, epoch: int) -> AdmissionResponse | None:
         """The secrets of a cluster that has a server with the key of ``-node-key-file``; None if none answers so. ``epoch`` is that of
         the secrets at hand."""
 
-        async def report(address: str) -> Answer | None:
+        async def report(address: str) -> AdmissionResponse | None:
             return await self._report(address, client_context(authorities=await self._authority_at(address)), epoch)
 
         for address in await self._addresses():
             with suppress(Unavailable):
-                if answer := await first_answer([address], report):
-                    return answer
+                if response := await first_response([address], report):
+                    return response
         return None
 
     async def _addresses(self) -> list[str]:
         known = (*self._invite.addresses, *self._settings.admission.known_ports)
         return list(dict.fromkeys([*await admission_addresses(self._settings, known), *await own_ports(self._settings)]))
 
-    async def _report(self, address: str, context: SSLContext, epoch: int = 0) -> Answer | None:
+    async def _report(self, address: str, context: SSLContext, epoch: int = 0) -> AdmissionResponse | None:
         """A process with the key of a server needs no invitation. None: the cluster has no such server."""
         key, node = self._settings.admission.node_key, self._settings.identity.node_name
         if not key:
             return None
         report = Renew(node, public_part(key).decode(), token_of(key, node), epoch=epoch, quiet=True)
         try:
-            answer = await self._environment.ask(address, context, self._name, partial(signed, report, key))
+            response = await self._environment.ask(address, context, self._name, partial(signed, report, key))
         except PermissionDenied:
             return None
-        return answer if answer.heritage is not None else None
+        return response if response.heritage is not None else None
 
-    async def _ask(self, address: str, request: AdmitFor) -> Answer:
+    async def _ask(self, address: str, request: AdmitFor) -> AdmissionResponse:
         context = client_context(authorities=await self._authority_at(address))
         try:
             return await self._report(address, context) or await self._environment.ask(address, context, self._name, request)
         except PermissionDenied:
-            if answer := await self._report(address, context):  # another process of this server has just used the invitation up
-                return answer
+            if response := await self._report(address, context):  # another process of this server has just used the invitation up
+                return response
             raise
 
     async def _authority_at(self, address: str) -> str:
-        """The certificate that has the fingerprint of the invitation. The server is not verified yet, so its answer can only make this
+        """The certificate that has the fingerprint of the invitation. The server is not verified yet, so its response can only make this
         node go on to the next one, or keep it from beginning a cluster."""
-        answer = await self._environment.ask(address, client_context(is_verified=False), self._name, ShowAuthority())
-        shown = shown_authorities(answer)
+        response = await self._environment.ask(address, client_context(is_verified=False), self._name, ShowAuthority())
+        shown = shown_authorities(response)
         if not shown:
             raise Unavailable(f"{address}: it shows no authority")
         authority = next((each for each in shown if fingerprint(each) == self._invite.fingerprint), None)
         if authority is None:
             outdated = f"{self._source} is outdated: that server does not know its CA. {self._advice}"
             raise OtherAuthority(f"{address} is a server of another cluster, or {outdated}")
-        if answer.is_new:
+        if response.is_new:
             self._has_met_founder = True
             raise Unavailable(f"{address}: its cluster has not begun yet")
-        if self._settings.roles.is_replica and not answer.knows_edges:
+        if self._settings.roles.is_replica and not response.knows_edges:
             raise Unavailable(f"{address}: replicas need version 0.6 on all servers")
         return authority.decode()
 
@@ -222,10 +222,10 @@ class LateAdmission(Part):
         await asyncio.Event().wait()
 
 
-def shown_authorities(answer: Answer) -> list[bytes]:
-    """The certificates in the answer to ``ShowAuthority``, in PEM; none if one of them is invalid."""
+def shown_authorities(response: AdmissionResponse) -> list[bytes]:
+    """The certificates in the response to ``ShowAuthority``, in PEM; none if one of them is invalid."""
     try:
-        return [first_certificate((each + PEM_FOOTER).encode()) for each in answer.authority.split(PEM_FOOTER)[:-1]]
+        return [first_certificate((each + PEM_FOOTER).encode()) for each in response.authority.split(PEM_FOOTER)[:-1]]
     except (ValueError, InvalidVersion):
         return []
 
@@ -243,7 +243,7 @@ async def any_server(settings: Settings, environment: Environment) -> str:
         try:
             if settings.admission.is_apart:  # the gossip host of this server would refer to its own catalog
                 return await ask(address)
-            return await first_answer([address], ask)
+            return await first_response([address], ask)
         except RostraError:
             return ""
 

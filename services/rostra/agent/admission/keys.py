@@ -146,7 +146,7 @@ class NodeKeys:
         replace_file(file, chain)
         return True
 
-    def keep_answer(self, certificate: str, authorities: str) -> None:
+    def keep_response(self, certificate: str, authorities: str) -> None:
         """Stores what an admitted client trusts, and its new certificate unless that is empty."""
         _keep(self.directory.authority, authorities.encode())
         if certificate:

@@ -11,7 +11,7 @@ from ssl import SSLContext
 from msgspec.structs import replace
 
 from rostra.agent.admission.environment import REAL, Environment
-from rostra.agent.admission.exchange import AdmitLink, Answer, Request, ShowAuthority
+from rostra.agent.admission.exchange import AdmissionResponse, AdmitLink, Request, ShowAuthority
 from rostra.agent.admission.joining_node import shown_authorities
 from rostra.agent.admission.link_session import INVALID_PEM, ProviderSession, ask_any, updated_by, valid_addresses
 from rostra.agent.tls.authority import fingerprint, make_key, public_part
@@ -49,10 +49,10 @@ class LinkDialler:
             raise Conflict(f"cannot link to the provider: {error}. {self._state_of_unused(invite)}") from None
         await before_use()
         try:
-            answer = await provider.ask(request)
-            if not re.fullmatch(LINK_PREFIX + r"[\w.-]{1,128}", answer.member, re.ASCII):
+            response = await provider.ask(request)
+            if not re.fullmatch(LINK_PREFIX + r"[\w.-]{1,128}", response.member, re.ASCII):
                 raise Unavailable("the provider's response has no valid member name")
-            return updated_by(answer, replace(link, member=answer.member))
+            return updated_by(response, replace(link, member=response.member))
         except Unavailable as error:
             raise Conflict(f"the link was not stored: {error}. The invitation may be spent: try again, or request a new one") from None
 
@@ -74,14 +74,14 @@ class _InvitingProvider:
         self._verified: dict[str, tuple[SSLContext, bytes]] = {}
         """By address: the context with the invitation's CA, and the certificate that the replaced link's CAs have verified."""
 
-    async def ask(self, request: AdmitLink) -> Answer:
+    async def ask(self, request: AdmitLink) -> AdmissionResponse:
         """Raises ``BadRequest`` for a refusal, and otherwise ``Unavailable``. Only a dry run goes to several servers at once."""
         try:
             return await ask_any(self._addresses, lambda address: self._ask_at(address, request), is_sequential=not request.is_dry_run)
         except PermissionDenied as error:  # as a 403, it would blame the operator's token
             raise BadRequest(f"the provider refused the invitation: {error}", field="Invitation") from None
 
-    async def _ask_at(self, address: str, request: AdmitLink) -> Answer:
+    async def _ask_at(self, address: str, request: AdmitLink) -> AdmissionResponse:
         if address not in self._verified:
             self._verified[address] = (await self._invited_context(address), await self._known_certificate(address))
         context, known = self._verified[address]
@@ -91,16 +91,16 @@ class _InvitingProvider:
                 raise Unavailable(f"{address}: its certificate changed between two connections")
             return request
 
-        answer = await self._ask(address, context, self._name, for_same_server)
+        response = await self._ask(address, context, self._name, for_same_server)
         self._addresses = tuple(dict.fromkeys((address, *self._addresses)))
-        return answer
+        return response
 
     async def _invited_context(self, address: str) -> SSLContext:
-        answer = await self._ask(address, client_context(is_verified=False), self._name, ShowAuthority())
-        authority = next((each for each in shown_authorities(answer) if fingerprint(each) == self._fingerprint), None)
+        response = await self._ask(address, client_context(is_verified=False), self._name, ShowAuthority())
+        authority = next((each for each in shown_authorities(response) if fingerprint(each) == self._fingerprint), None)
         if authority is None:
             raise Unavailable(f"{address}: it does not have the invitation's CA")
-        if not answer.knows_links:
+        if not response.knows_links:
             raise Unavailable(f"{address}: links require version 0.7 on all servers")
         try:
             return client_context(authorities=authority.decode())

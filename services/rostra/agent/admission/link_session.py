@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from rostra.agent.admission import servers
 from rostra.agent.admission.environment import Environment
-from rostra.agent.admission.exchange import Answer, Renew
+from rostra.agent.admission.exchange import AdmissionResponse, Renew
 from rostra.agent.admission.joining_node import shown_authorities
 from rostra.agent.admission.proof import signed
 from rostra.agent.tls.authority import public_part, read_public_key
@@ -26,7 +26,7 @@ from rostra.catalog.links.dialling import at_hosts
 from rostra.common.model.links import MAX_ADDRESSES, ClusterLink, is_address, printable
 from rostra.common.net.client_tls import client_context
 from rostra.common.rpc.channels import connect_to_provider
-from rostra.common.rpc.first_answer import first_answer
+from rostra.common.rpc.first_response import first_response
 from rostra.common.rpc.targets import host_name
 from rostra.errors import NoPath, PermissionDenied, RostraError, Unavailable
 
@@ -66,12 +66,12 @@ class ProviderSession:
         except (*INVALID_PEM, RostraError):
             raise Unavailable("the link's stored key or CA is corrupt: remove the link, and add it again") from None
 
-        async def ask(address: str) -> Answer:
-            answer = await self._environment.ask(address, context, link.server_name, partial(signed, report, key))
-            _credentials_in(answer, link)
+        async def ask(address: str) -> AdmissionResponse:
+            response = await self._environment.ask(address, context, link.server_name, partial(signed, report, key))
+            _credentials_in(response, link)
             self._last_address = address
-            self._cluster = answer.cluster
-            return answer
+            self._cluster = response.cluster
+            return response
 
         addresses = sorted(at_hosts(link.issuers, link.hosts), key=lambda address: address != self._last_address)
         credentials = _credentials_in(await ask_any(addresses, ask), link)
@@ -103,14 +103,16 @@ class ProviderSession:
         return connect_to_provider(address, credentials, link.server_name)
 
 
-async def ask_any(addresses: Sequence[str], ask: Callable[[str], Awaitable[Answer]], *, is_sequential: bool = False) -> Answer:
+async def ask_any(
+    addresses: Sequence[str], ask: Callable[[str], Awaitable[AdmissionResponse]], *, is_sequential: bool = False
+) -> AdmissionResponse:
     """Returns the first response, without waiting for a server that hangs unless ``is_sequential``. Raises ``PermissionDenied`` for
     the first final refusal, and otherwise ``Unavailable``."""
     reasons = {address: f"{address}: no response" for address in addresses}
 
-    async def ask_one(address: str) -> Answer | PermissionDenied:
+    async def ask_one(address: str) -> AdmissionResponse | PermissionDenied:
         try:
-            return await servers.first_answer([address], ask)  # follows a referral to the catalog's host
+            return await servers.first_response([address], ask)  # follows a referral to the catalog's host
         except PermissionDenied as refusal:
             return refusal
         except Unavailable as error:
@@ -119,7 +121,7 @@ async def ask_any(addresses: Sequence[str], ask: Callable[[str], Awaitable[Answe
 
     next_after_s = ROUND_S if is_sequential else min(NEXT_SERVER_S, ROUND_S / (len(addresses) + 2))
     try:
-        result = await first_answer([partial(ask_one, each) for each in addresses], next_after_s=next_after_s, within_s=ROUND_S)
+        result = await first_response([partial(ask_one, each) for each in addresses], next_after_s=next_after_s, within_s=ROUND_S)
     except RostraError:
         raise Unavailable(printable("; ".join(sorted(set(reasons.values()))) or "no address of the provider is known")) from None
     if isinstance(result, PermissionDenied):
@@ -127,18 +129,18 @@ async def ask_any(addresses: Sequence[str], ask: Callable[[str], Awaitable[Answe
     return result
 
 
-def updated_by(answer: Answer, link: ClusterLink) -> ClusterLink:
+def updated_by(response: AdmissionResponse, link: ClusterLink) -> ClusterLink:
     """Returns the link with the CAs and addresses of a response. Host names from the invitation are kept, because they can outlive
     all announced IP addresses. Raises ``Unavailable``."""
-    authorities = tuple(each.decode() for each in shown_authorities(answer))
+    authorities = tuple(each.decode() for each in shown_authorities(response))
     if not authorities:
         raise Unavailable("the provider's response has no valid CA certificate")
-    issuers = valid_addresses(answer.issuers)
+    issuers = valid_addresses(response.issuers)
     return replace(
         link,
         authorities=authorities,
         issuers=valid_addresses((*issuers, *filter(host_name, link.issuers))) if issuers else link.issuers,
-        servers=valid_addresses(answer.server_ports) or link.servers,
+        servers=valid_addresses(response.server_ports) or link.servers,
     )
 
 
@@ -147,13 +149,13 @@ def valid_addresses(addresses: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(set(filter(is_address, addresses)))[:MAX_ADDRESSES])
 
 
-def _credentials_in(answer: Answer, link: ClusterLink) -> _Credentials:
+def _credentials_in(response: AdmissionResponse, link: ClusterLink) -> _Credentials:
     """Raises ``Unavailable`` for an unusable response."""
     try:
-        certificate = x509.load_pem_x509_certificates(answer.certificate.encode())[0]
+        certificate = x509.load_pem_x509_certificates(response.certificate.encode())[0]
         key = certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
         if key == public_part(link.private_key.encode()) and certificate.not_valid_before_utc < certificate.not_valid_after_utc:
-            return _Credentials(updated_by(answer, link), answer.certificate, certificate)
+            return _Credentials(updated_by(response, link), response.certificate, certificate)
     except INVALID_PEM:
         pass
     raise Unavailable("the provider's response has no valid certificate for this link")

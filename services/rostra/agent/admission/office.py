@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from msgspec.structs import replace
 from prometheus_client import Counter
 
-from rostra.agent.admission.exchange import DISCONNECTED, STOPPED, Admit, AdmitLink, Answer, Renew, Request, ShowAuthority
+from rostra.agent.admission.exchange import DISCONNECTED, STOPPED, AdmissionResponse, Admit, AdmitLink, Renew, Request, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys, certify_link, certify_member, is_servers_name
 from rostra.agent.admission.proof import is_signed
 from rostra.agent.tls.authority import certify, key_digest, read_public_key
@@ -63,31 +63,33 @@ class Office:
         self._names = names
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S, "too many refused requests from this address")
 
-    async def answer(self, request: Request, host: str) -> Answer:
+    async def answer(self, request: Request, host: str) -> AdmissionResponse:
         """Runs in a task of its own."""
         kind = "admit" if isinstance(request, Admit | AdmitLink) else "renew"
         CLIENT.set(host)
         try:
             if isinstance(request, ShowAuthority):
-                return Answer(authority=await on_disk(self._authorities), is_new=self._catalog.is_new, knows_edges=True, knows_links=True)
+                return AdmissionResponse(
+                    authority=await on_disk(self._authorities), is_new=self._catalog.is_new, knows_edges=True, knows_links=True
+                )
             async with self._failures.attempt(host, request):
                 match request:
                     case Admit():
-                        answer = await self._admit(request, host)
+                        response = await self._admit(request, host)
                     case AdmitLink():
-                        answer = await self._admit_link(request, host)
+                        response = await self._admit_link(request, host)
                     case Renew():
-                        answer = await self._renew(request, host)
+                        response = await self._renew(request, host)
         except (BadRequest, Conflict, PermissionDenied) as error:
             _REQUESTS.labels(kind, "refused").inc()
-            return Answer(error=str(error), is_final=True)
+            return AdmissionResponse(error=str(error), is_final=True)
         except (RostraError, OSError) as error:
             _REQUESTS.labels(kind, "failed").inc()
-            return Answer(error=str(error))
+            return AdmissionResponse(error=str(error))
         _REQUESTS.labels(kind, "granted").inc()
-        return answer
+        return response
 
-    async def _admit(self, request: Admit, host: str) -> Answer:
+    async def _admit(self, request: Admit, host: str) -> AdmissionResponse:
         admissions, reports = self._catalog.admissions, self._catalog.reports
         if admissions is None or reports is None:
             raise PermissionDenied("this cluster has no invitations")
@@ -106,25 +108,25 @@ class Office:
         kind = "server" if terms.for_servers else "replica" if request.is_edge else "client"
         log.info("admitted a node", extra={"node": request.node, "as": kind, "from": host})
         if terms.for_servers:
-            answer = self._with_servers(Answer(heritage=reports.secrets()))
+            response = self._with_servers(AdmissionResponse(heritage=reports.secrets()))
         else:
-            answer = self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host), is_edge=request.is_edge)
+            response = self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host), is_edge=request.is_edge)
         in_log = self._catalog.secrets.present if self._catalog.secrets else None
-        return replace(answer, epoch=in_log.epoch if in_log else 0)
+        return replace(response, epoch=in_log.epoch if in_log else 0)
 
-    async def _admit_link(self, request: AdmitLink, host: str) -> Answer:
+    async def _admit_link(self, request: AdmitLink, host: str) -> AdmissionResponse:
         provider, reports = self._catalog.link_provider, self._catalog.reports
         if provider is None or reports is None:
             raise PermissionDenied("this cluster has no invitations")
         key = key_digest(read_public_key(request.key.encode()))
         if request.is_dry_run:
             await provider.check(request.invitation, request.expires_s)
-            return Answer()
+            return AdmissionResponse()
         member = await provider.admit(request.invitation, request.expires_s, key, host)
         log.info("admitted a link", extra={"node": member, "from": host})
         return self._for_link(reports.secrets(), member, request.key)
 
-    async def _renew(self, request: Renew, host: str) -> Answer:
+    async def _renew(self, request: Renew, host: str) -> AdmissionResponse:
         if (reports := self._catalog.reports) is None:
             return await self._auto_encrypt(request)
         key = key_digest(read_public_key(request.key.encode()))
@@ -135,7 +137,7 @@ class Office:
             # A process of this server. The log may be out of reach until that process has the secrets of these files.
             stored = await on_disk(self._keys.cluster_secrets)
             if stored.epoch > report.epoch:
-                return replace(self._with_servers(Answer(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
+                return replace(self._with_servers(AdmissionResponse(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
         known, secrets = await reports.take(
             request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet, member_of=request.member_of
         )
@@ -144,42 +146,44 @@ class Office:
         if known.is_edge and request.replica_state == STOPPED:
             await reports.sign_off(request.node)
             log.info("a replica has signed off", extra={"node": request.node})
-            return Answer(is_recorded=True)
+            return AdmissionResponse(is_recorded=True)
         if known.is_edge and request.replica_state:
             is_recorded = await reports.heartbeats.record(request.node, is_disconnected=request.replica_state == DISCONNECTED)
             if request.quiet:
-                return Answer(is_recorded=is_recorded)
+                return AdmissionResponse(is_recorded=is_recorded)
         if secrets is not None and known.is_server:
-            answer = self._with_servers(Answer(heritage=secrets))
+            response = self._with_servers(AdmissionResponse(heritage=secrets))
         else:
             address = reports.own_address(request.node, request.advertised, host)
-            answer = self._for_client(secrets or reports.secrets(), request, address, is_edge=known.is_edge)
+            response = self._for_client(secrets or reports.secrets(), request, address, is_edge=known.is_edge)
         if secrets is None:
-            return answer
-        return replace(answer, epoch=secrets.epoch, authorities=secrets.fingerprints, cluster=reports.cluster)
+            return response
+        return replace(response, epoch=secrets.epoch, authorities=secrets.fingerprints, cluster=reports.cluster)
 
-    def _for_client(self, secrets: ClusterSecrets, request: Admit | Renew, address: str, *, is_edge: bool) -> Answer:
+    def _for_client(self, secrets: ClusterSecrets, request: Admit | Renew, address: str, *, is_edge: bool) -> AdmissionResponse:
         keys = self._keys
         chain = certify_member(secrets, "client", self._names, request.node, request.key.encode(), address, keys.lifetime, keys.date())
         trusted = "".join(secrets.trusted)
         gossip_keys = () if is_edge else secrets.gossip_keys
-        return self._with_servers(Answer(authority=trusted, certificate=chain.decode(), gossip_keys=gossip_keys))
+        return self._with_servers(AdmissionResponse(authority=trusted, certificate=chain.decode(), gossip_keys=gossip_keys))
 
-    def _for_link(self, secrets: ClusterSecrets, member: str, key: str) -> Answer:
+    def _for_link(self, secrets: ClusterSecrets, member: str, key: str) -> AdmissionResponse:
         chain = certify_link(secrets, member, key.encode(), self._keys.lifetime, self._keys.date())
-        return self._with_servers(Answer(authority="".join(secrets.trusted), certificate=chain.decode(), member=member), for_link=True)
+        return self._with_servers(
+            AdmissionResponse(authority="".join(secrets.trusted), certificate=chain.decode(), member=member), for_link=True
+        )
 
-    def _with_servers(self, answer: Answer, *, for_link: bool = False) -> Answer:
+    def _with_servers(self, response: AdmissionResponse, *, for_link: bool = False) -> AdmissionResponse:
         """Adds the addresses of the servers. A certificate is renewed also while gossip does not answer."""
         assert self._catalog.admissions is not None
         try:
             servers = self._catalog.admissions.servers()
         except NotReady:
-            return answer
+            return response
         issuers = tuple(issuer.address for server in servers if (issuer := issuer_of(server)))
         if for_link:
-            return replace(answer, issuers=issuers, server_ports=tuple(map(server_address, servers)))
-        return replace(answer, servers=tuple(host_port(server.address, server.port) for server in servers), issuers=issuers)
+            return replace(response, issuers=issuers, server_ports=tuple(map(server_address, servers)))
+        return replace(response, servers=tuple(host_port(server.address, server.port) for server in servers), issuers=issuers)
 
     def _authorities(self) -> str:
         """From the files, because the certificate of this port follows them."""
@@ -188,7 +192,7 @@ class Office:
         secrets = self._keys.cluster_secrets()
         return "".join((secrets.authority, *secrets.former_authorities))
 
-    async def _auto_encrypt(self, request: Renew) -> Answer:
+    async def _auto_encrypt(self, request: Renew) -> AdmissionResponse:
         await self._catalog.check_renewal(request.node, request.token)
         for name in request.names:
             if not HOST_NAME.fullmatch(name.lower()) or is_servers_name(name, self._names):
@@ -198,4 +202,4 @@ class Office:
         authority, public = await on_disk(self._keys.authority), read_public_key(request.key.encode())
         names, addresses = [self._names.client, "localhost", *request.names], ["127.0.0.1", "::1", *request.addresses]
         signed = certify(authority, "client", public, self._keys.date(), self._keys.lifetime, names, addresses)
-        return Answer(authority=authority.certificate.decode(), certificate=signed.decode())
+        return AdmissionResponse(authority=authority.certificate.decode(), certificate=signed.decode())

@@ -64,10 +64,10 @@ async def _require_shared_directory(settings: Settings, last: Path) -> None:
     data, failures = Path(settings.server.data_dir), Failures("no process with gossip uses the data directory of this one")
     listeners = on_tcp(settings.roles.gossip)
     while True:
-        answers = bool(listeners) and bool((await check_peer(listeners[0], None)).reason)
+        responses = bool(listeners) and bool((await check_peer(listeners[0], None)).reason)
         if _exists(data / "gossip.lock") or _exists(last):
             return
-        if answers:
+        if responses:
             raise RostraError(f"gossip at {listeners[0]} has another data directory than {data}: {_advice(settings)}")
         failures.note(RostraError(f"if gossip runs on another host, {_advice(settings)}"))
         await asyncio.sleep(LOOK_S)

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 from prometheus_client import Counter
 
-from rostra.agent.admission.exchange import ANSWER_S, MAX_LINE_BYTES, Answer, Request
+from rostra.agent.admission.exchange import MAX_LINE_BYTES, RESPONSE_S, AdmissionResponse, Request
 from rostra.common.net.listening import bind_port
 from rostra.common.net.port_budgets import budget_of
 from rostra.common.part import Part
@@ -32,15 +32,15 @@ _DROPPED: Final = Counter("rostra_admission_dropped", "Connections to the admiss
 
 
 class AdmissionPort(Part):
-    """A part of the process. ``answer`` gets each request with the caller's host."""
+    """A part of the process. ``response`` gets each request with the caller's host."""
 
     name = "admission port"
 
-    def __init__(self, host: str, port: int, tls: ssl.SSLContext, answer: Callable[[Request, str], Awaitable[Answer]]) -> None:
+    def __init__(self, host: str, port: int, tls: ssl.SSLContext, response: Callable[[Request, str], Awaitable[AdmissionResponse]]) -> None:
         self._host = host
         self._port = port
         self._tls = tls
-        self._answer = answer
+        self._response = response
         self._budget = budget_of("admission")
         self._listener: socket.socket | None = None
         self._callers: collections.Counter[str] = collections.Counter()
@@ -87,13 +87,13 @@ class AdmissionPort(Part):
                     lambda: asyncio.StreamReaderProtocol(reader), connection, ssl=self._tls
                 )
                 request: Request = msgspec.json.decode(await reader.readuntil(), type=Request)
-            async with asyncio.timeout(ANSWER_S):
-                answer = await self._answer(request, host)
+            async with asyncio.timeout(RESPONSE_S):
+                response = await self._response(request, host)
             if not transport.is_closing():
-                transport.write(msgspec.json.encode(answer) + b"\n")
+                transport.write(msgspec.json.encode(response) + b"\n")
                 with suppress(OSError):
                     async with asyncio.timeout(REQUEST_S):
-                        await reader.read(1)  # the caller closes when it has the answer
+                        await reader.read(1)  # the caller closes when it has the response
         except TimeoutError:
             _DROPPED.labels("too slow").inc()
         except (OSError, EOFError, ValueError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):

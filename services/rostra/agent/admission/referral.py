@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from rostra.agent.admission.exchange import Answer, Request, ShowAuthority, ask
+from rostra.agent.admission.exchange import AdmissionResponse, Request, ShowAuthority, ask
 from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.housekeeping import next_round
 from rostra.common.model.addresses import host_port, reachable_ip, same_host
@@ -31,9 +31,9 @@ class CatalogPort(AdmissionPort):
     """The admission port of a catalog. It takes precedence over a ``Referral`` on its host, which may belong to another server."""
 
     def __init__(
-        self, bind: str, port: int, tls: ssl.SSLContext, answer: Callable[[Request, str], Awaitable[Answer]], own_host: str
+        self, bind: str, port: int, tls: ssl.SSLContext, response: Callable[[Request, str], Awaitable[AdmissionResponse]], own_host: str
     ) -> None:
-        super().__init__(bind, port, tls, answer)
+        super().__init__(bind, port, tls, response)
         self._local_hosts = ("127.0.0.1", own_host) if is_unspecified(bind) else (bind,)
 
     async def start(self) -> None:
@@ -97,9 +97,9 @@ class Referral(Part):
             return ()
         return tuple(host_port(host, self._port) for host in hosts)
 
-    async def _answer(self, request: Request, host: str) -> Answer:
+    async def _answer(self, request: Request, host: str) -> AdmissionResponse:
         is_claim = isinstance(request, ShowAuthority) and request.needs_port
         if is_claim and any(same_host(host, each.address) for each in this_machine(reads_masks=False).addresses):
             self._is_port_needed = True
             self._wake.set()
-        return Answer(error="the catalog of this server runs on another host", issuers=self._catalogs())
+        return AdmissionResponse(error="the catalog of this server runs on another host", issuers=self._catalogs())

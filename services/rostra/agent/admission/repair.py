@@ -18,11 +18,11 @@ import msgspec
 from cryptography import x509
 
 from rostra.agent.admission.environment import Environment
-from rostra.agent.admission.exchange import Answer, Renew, ShowAuthority
+from rostra.agent.admission.exchange import AdmissionResponse, Renew, ShowAuthority
 from rostra.agent.admission.joining_node import TRY_AGAIN_S, shown_authorities
 from rostra.agent.admission.keys import LOOK_S, NodeKeys
 from rostra.agent.admission.proof import signed
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_response, own_ports
 from rostra.agent.tls.authority import fingerprint, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.directory import NodeCredentials
@@ -120,10 +120,10 @@ class Repair:
         """The node reports when it runs, and then gets what has changed since these secrets."""
         secrets = self._own_secrets(credentials, corrupt) if credentials.is_server else None
         if secrets is None:
-            answer = await self._fetch(credentials, corrupt)
-            secrets, gossip_keys = answer.heritage, answer.gossip_keys
+            response = await self._fetch(credentials, corrupt)
+            secrets, gossip_keys = response.heritage, response.gossip_keys
             if secrets is None:
-                self._keys.keep_certificate(answer.certificate, answer.authority)
+                self._keys.keep_certificate(response.certificate, response.authority)
         if secrets is not None:
             gossip_keys = secrets.gossip_keys
             if self._directory.certificate in corrupt:
@@ -151,14 +151,14 @@ class Repair:
             secrets = msgspec.structs.replace(secrets, gossip_keys=self._keys.gossip_keys())
         return secrets if secrets.gossip_keys or not self._corrupt_keyrings() else None
 
-    async def _fetch(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> Answer:
+    async def _fetch(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> AdmissionResponse:
         settings, logged = self._settings, ""
         files = ", ".join(map(str, corrupt))
         known = credentials.issuers or [f"{each.rpartition(':')[0]}:{settings.ports.admission}" for each in credentials.servers]
         while True:
             addresses = [*known, *await admission_addresses(settings, settings.admission.known_ports), *await own_ports(settings)]
             try:
-                return await first_answer(addresses, partial(self._ask, credentials, self._directory.authority not in corrupt))
+                return await first_response(addresses, partial(self._ask, credentials, self._directory.authority not in corrupt))
             except PermissionDenied as error:
                 raise RostraError(f"{files}: damaged, and the servers send no new one ({error}): {self._directory.way_back()}") from None
             except NoAnswer as failure:
@@ -169,23 +169,25 @@ class Repair:
                     log.warning("a file is damaged, and no server has sent a new one yet: trying again", extra=extra)
             await asyncio.sleep(TRY_AGAIN_S)
 
-    async def _ask(self, credentials: NodeCredentials, has_authority: bool, address: str) -> Answer:
+    async def _ask(self, credentials: NodeCredentials, has_authority: bool, address: str) -> AdmissionResponse:
         name, key = CertificateNames.of(credentials.datacenter, credentials.domain).server, self._directory.key.read_bytes()
         trusted = self._directory.authority.read_text() if has_authority else await self._authority_at(credentials, address, name)
         advertised = self._settings.addresses.advertise
         report = Renew(
             credentials.node, public_part(key).decode(), credentials.token, epoch=credentials.epoch, advertised=advertised, quiet=True
         )
-        answer = await self._environment.ask(address, client_context(authorities=trusted), name, partial(signed, report, key))
-        if not (answer.heritage if credentials.is_server else answer.certificate and (answer.gossip_keys or not self._corrupt_keyrings())):
+        response = await self._environment.ask(address, client_context(authorities=trusted), name, partial(signed, report, key))
+        if not (
+            response.heritage if credentials.is_server else response.certificate and (response.gossip_keys or not self._corrupt_keyrings())
+        ):
             raise Unavailable(f"{address}: its answer lacks the secrets")
-        return answer
+        return response
 
     async def _authority_at(self, credentials: NodeCredentials, address: str, name: str) -> str:
         """Only the newest CA that the node knows counts, because a former one may have been stolen."""
         newest = credentials.authorities[0] if credentials.authorities else credentials.fingerprint
-        answer = await self._environment.ask(address, client_context(is_verified=False), name, ShowAuthority())
-        for each in shown_authorities(answer):
+        response = await self._environment.ask(address, client_context(is_verified=False), name, ShowAuthority())
+        for each in shown_authorities(response):
             if fingerprint(each) == newest:
                 return each.decode()
         raise Unavailable(f"{address}: it does not know the CA of this node")
@@ -198,8 +200,8 @@ class Repair:
         corrupt = [file for file, read in readers.items() if file.exists() and not is_whole(file, read)]
         if self._settings.admission.issues and (lost := [file for file in corrupt if file != directory.client_authorities]):
             raise RostraError(
-                f"{lost[0]} is damaged: move the directory {directory.path} away, and start again. This server then creates a new client CA, "
-                "which applications must fetch again"
+                f"{lost[0]} is damaged: move the directory {directory.path} away, and start again. This server then creates a new "
+                "client CA, which applications must fetch again"
             )
         return corrupt
 

@@ -7,7 +7,7 @@ import logging
 import math
 from typing import Final
 
-from rostra.agent.admission.exchange import CONNECTED, DISCONNECTED, STOPPED, Answer
+from rostra.agent.admission.exchange import CONNECTED, DISCONNECTED, STOPPED, AdmissionResponse
 from rostra.agent.admission.outcomes import PATIENCE_S
 from rostra.agent.admission.reporter import Reporter
 from rostra.common.model.admission import BEGUN_ANEW, EDGE_REPORT_S, HEARTBEAT_S
@@ -69,8 +69,8 @@ class ReplicaReporter(Reporter):
         """No change of the CA waits for a replica, so it must be as quick as a server."""
         return False
 
-    async def _store(self, answer: Answer) -> None:
-        await super()._store(answer)
+    async def _store(self, response: AdmissionResponse) -> None:
+        await super()._store(response)
         now = asyncio.get_running_loop().time()
         self._next_report_at = now + EDGE_REPORT_S
         self._next_heartbeat_at = now + HEARTBEAT_S

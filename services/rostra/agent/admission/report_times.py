@@ -61,7 +61,7 @@ class ReportTimes:
         return is_wanted and now >= self._not_before
 
     def answered(self, now: float, *, has_learned: bool) -> None:
-        """``has_learned``: the answer had another epoch, which the node now confirms."""
+        """``has_learned``: the response had another epoch, which the node now confirms."""
         if has_learned:
             self._doubt_s, self._pause_s, self._not_before = 0.0, SHORTEST_PAUSE_S, now
         else:

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from msgspec.structs import replace
 
 from rostra.agent.admission.environment import REAL, Environment
-from rostra.agent.admission.exchange import Answer, Renew
+from rostra.agent.admission.exchange import AdmissionResponse, Renew
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import LOOK_S, NodeKeys
 from rostra.agent.admission.outcomes import NOT_RENEWED, PATIENCE_S, RENEWALS, Failures, note_renewal
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.report_times import ReportTimes
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, fastest_answer, first_answer, own_ports
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, fastest_response, first_response, own_ports
 from rostra.agent.admission.siblings import Siblings
 from rostra.agent.tls.authority import has_same_terms
 from rostra.agent.tls.certificates import Certificates
@@ -76,7 +76,7 @@ class Reporter:
         self._view = view
         self._load = load
         self._open_log = open_log
-        """None after the first answer: a server that is removed while it runs must not return by itself."""
+        """None after the first response: a server that is removed while it runs must not return by itself."""
         self._environment = environment
         self._siblings = siblings or Siblings()
         self._is_apart = settings.admission.is_apart
@@ -101,7 +101,7 @@ class Reporter:
         self._noted_issuers: dict[str, str] = {}
         """Their admission ports."""
         self._refused_since: float | None = None
-        """The time of the first refusal since the last answer."""
+        """The time of the first refusal since the last response."""
         self._unknown_authority = settings.admission.unknown_authority
         """The CA of the invitation or of ``cluster.json``, until a report has shown whether it is of this cluster."""
         self._quiet_until = _now() + FIRST_START_S
@@ -205,8 +205,8 @@ class Reporter:
         before = self._epoch
         self._is_unconfirmed = not self._is_apart and self._siblings.are_behind(before)
         try:
-            answer, chain = await self._keeping_files(self._ask_any()), self._own.material.chain
-            await self._store(answer)
+            response, chain = await self._keeping_files(self._ask_any()), self._own.material.chain
+            await self._store(response)
             if self._own.material.chain != chain:
                 note_renewal(self._own, self._environment.date())
         except (RostraError, OSError) as error:
@@ -225,7 +225,7 @@ class Reporter:
         self._is_searching = False
         if self._must_join:
             with suppress(RostraError):  # the next report tries again
-                await self._keeping_files(self._gossip.join(answer.servers))
+                await self._keeping_files(self._gossip.join(response.servers))
         self._times.answered(_now(), has_learned=self._epoch != before)
         return self._epoch != before
 
@@ -242,7 +242,7 @@ class Reporter:
         try:
             secrets = await self._keeping_files(read(self._open_log))
             if secrets is not None and secrets.epoch > self._epoch:
-                await self._store(Answer(heritage=secrets, epoch=secrets.epoch, authorities=secrets.fingerprints))
+                await self._store(AdmissionResponse(heritage=secrets, epoch=secrets.epoch, authorities=secrets.fingerprints))
         except (RostraError, OSError) as error:
             log.warning("the secrets cannot be taken from the log", extra={"reason": error})
 
@@ -307,7 +307,7 @@ class Reporter:
     def _replica_state(self) -> str:
         return ""
 
-    async def _ask_any(self, *, is_heartbeat: bool = False) -> Answer:
+    async def _ask_any(self, *, is_heartbeat: bool = False) -> AdmissionResponse:
         """Asks one server after the other. A heartbeat also skips the servers that do not record it."""
         identity, credentials = self._identity, await on_disk(self._credentials)
         key = await on_disk(self._keys.public_key)
@@ -319,18 +319,18 @@ class Reporter:
         tried: set[str] = set()
         reasons: list[Unavailable] = []
 
-        async def ask(address: str) -> Answer:
+        async def ask(address: str) -> AdmissionResponse:
             tried.add(address)
-            answer = await self._environment.ask(address, context, self._names.server, for_server)
-            if is_heartbeat and not answer.is_recorded:
+            response = await self._environment.ask(address, context, self._names.server, for_server)
+            if is_heartbeat and not response.is_recorded:
                 raise Unavailable(f"{address}: the server is older than version 0.7, or does not reach the leader")
-            return answer
+            return response
 
         if self._is_searching and not self._sees_others():
-            return await fastest_answer([each async for group in self._addresses(credentials) for each in group], ask)
+            return await fastest_response([each async for group in self._addresses(credentials) for each in group], ask)
         async for addresses in self._addresses(credentials):
             try:
-                return await first_answer((each for each in random.sample(addresses, len(addresses)) if each not in tried), ask)
+                return await first_response((each for each in random.sample(addresses, len(addresses)) if each not in tried), ask)
             except NoAnswer as failure:
                 reasons += failure.reasons
         raise NoAnswer(reasons)
@@ -344,36 +344,36 @@ class Reporter:
         yield await own_ports(self._settings)
         yield [each.address for each in self._view.issuers]
 
-    async def _store(self, answer: Answer) -> None:
-        """Stores what the answer has, and its epoch last. A server without secrets in its log answers with the epoch 0, and then only
+    async def _store(self, response: AdmissionResponse) -> None:
+        """Stores what the response has, and its epoch last. A server without secrets in its log answers with the epoch 0, and then only
         a client's certificate counts."""
         before, is_due = self._own.material, self._is_certificate_due()
-        if self._identity.server and 0 < answer.epoch < self._epoch:
+        if self._identity.server and 0 < response.epoch < self._epoch:
             raise Unavailable("the log has older secrets than this server, until its catalog has stored these again")
         if not self._identity.server:
-            takes = is_due or (answer.epoch > 0 and not has_same_terms(before.chain, answer.certificate.encode()))
-            await on_disk(self._keys.keep_answer, answer.certificate if takes else "", answer.authority)
-        elif answer.heritage is not None:
-            await on_disk(self._keys.keep_cluster_secrets, answer.heritage, self._names, self._address)
-        elif answer.epoch:
+            takes = is_due or (response.epoch > 0 and not has_same_terms(before.chain, response.certificate.encode()))
+            await on_disk(self._keys.keep_response, response.certificate if takes else "", response.authority)
+        elif response.heritage is not None:
+            await on_disk(self._keys.keep_cluster_secrets, response.heritage, self._names, self._address)
+        elif response.epoch:
             raise Unavailable("the log does not say yet that this node is a server")
         await self._load()
-        if not answer.epoch:
+        if not response.epoch:
             return
         if "gossip" in self._settings.roles.run:
-            keys = answer.heritage.gossip_keys if answer.heritage is not None else answer.gossip_keys
+            keys = response.heritage.gossip_keys if response.heritage is not None else response.gossip_keys
             stored = await on_disk(self._keys.gossip_keys)
             self._must_join |= keys != stored
             await self._gossip.set_keys(keys)
         if self._own.material.authorities != before.authorities:
             await asyncio.sleep(2 * LOOK_S)  # the other processes in this directory load the files too
         credentials = await on_disk(self._credentials)
-        if (new := replace(credentials, epoch=answer.epoch, authorities=answer.authorities, member_of=answer.cluster)) != credentials:
+        if (new := replace(credentials, epoch=response.epoch, authorities=response.authorities, member_of=response.cluster)) != credentials:
             await on_disk(self._keys.directory.write_credentials, new)
-        self._member_of = answer.cluster
-        if answer.epoch != self._epoch:
-            log.info("took the secrets of the cluster", extra={"epoch": answer.epoch})
-        self._epoch = answer.epoch
+        self._member_of = response.cluster
+        if response.epoch != self._epoch:
+            log.info("took the secrets of the cluster", extra={"epoch": response.epoch})
+        self._epoch = response.epoch
 
 
 def _now() -> float:

@@ -29,7 +29,7 @@ class NoAnswer(Unavailable):
         self.reasons = reasons
 
 
-async def first_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
+async def first_response(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
     """Asks each address once, until a server answers or refuses permanently. Raises ``PermissionDenied`` or ``NoAnswer``.
     Only the referrals of ``addresses`` themselves are followed."""
     reasons: list[Unavailable] = []
@@ -50,9 +50,9 @@ async def first_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[
     raise NoAnswer(reasons)
 
 
-async def fastest_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
-    """Like ``first_answer``, but asks all addresses concurrently, so that silent ones delay no other."""
-    attempts = [asyncio.create_task(first_answer([each], ask), name="admission: search") for each in dict.fromkeys(addresses)]
+async def fastest_response(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
+    """Like ``first_response``, but asks all addresses concurrently, so that silent ones delay no other."""
+    attempts = [asyncio.create_task(first_response([each], ask), name="admission: search") for each in dict.fromkeys(addresses)]
     reasons: list[Unavailable] = []
     try:
         for attempt in asyncio.as_completed(attempts):

@@ -84,7 +84,7 @@ def http_limits(settings: Settings) -> Limits:
         write_timeout_s=http.write_timeout_s,
         write_buffer_bytes=http.write_buffer_bytes,
         blocked_queries=http.max_blocked_queries,
-        answer_bytes=http.max_answer_bytes,
+        response_bytes=http.max_answer_bytes,
     )
 
 

@@ -34,7 +34,7 @@ from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 READ_S: Final = 6.0
 """Interval of the reads while they succeed: every third round of housekeeping."""
 AGAIN_S: Final = 0.5
-ANSWER_S: Final = 3.0
+RESPONSE_S: Final = 3.0
 FORWARDING_S: Final = 5.0
 """A port at the address of gossip may be forwarded to this process. That must work so long after the start."""
 
@@ -95,7 +95,7 @@ class AnnouncedPort(Part):
     async def _follow_gossip(self) -> None:
         """Takes the address that the other nodes see. While gossip is down, they keep the last one."""
         with contextlib.suppress(RostraError):
-            members, _ = await self._gossip.list_members(timeout_s=ANSWER_S, name=self._identity.name)
+            members, _ = await self._gossip.list_members(timeout_s=RESPONSE_S, name=self._identity.name)
             for member in members:
                 if member.name == self._identity.name and is_server(member.tags, self._identity.datacenter):
                     self._announced = server_address(member)
@@ -150,7 +150,7 @@ class AnnouncedPort(Part):
         if not self._is_moving():
             return
         try:
-            members, _ = await self._gossip.list_members(timeout_s=ANSWER_S)
+            members, _ = await self._gossip.list_members(timeout_s=RESPONSE_S)
         except RostraError:
             return
         servers = [each for each in members if is_server(each.tags, self._identity.datacenter) and each.status is not MemberStatus.LEFT]
@@ -175,7 +175,7 @@ async def _error_of_read(channel: aio.Channel) -> str:
     """Asks the catalog for a barrier, as an agent does for a default read. That needs neither a token nor a leader, and no rate limit or
     audit log counts it."""
     try:
-        await answer_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=ANSWER_S))
+        await answer_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
     except RostraError as error:
         return str(error).removeprefix(FOR_CLIENTS) or "no answer"
     return ""

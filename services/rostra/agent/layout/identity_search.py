@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import Address, Decision, NodeFacts, Relation, Setup, Survey
-from rostra.agent.layout.missing_flags import ANSWER_S, WARN_S, advice_to_reach
+from rostra.agent.layout.missing_flags import RESPONSE_S, WARN_S, advice_to_reach
 from rostra.agent.node.roster import listed_roles
 from rostra.agent.node.sole_roles import SOLE_ROLES, SUCCESSOR, require_role
 from rostra.agent.tokens import AgentTokens
@@ -113,7 +113,7 @@ class IdentitySearch:
                 if decision is not Decision.ACCEPT or await self._is_role_free(told):
                     break
                 self._wiring.reconnect("gossip")
-                await asyncio.sleep(ANSWER_S)
+                await asyncio.sleep(RESPONSE_S)
                 continue
             except RostraError as error:
                 self._has_missed_gossip = True
@@ -142,7 +142,7 @@ class IdentitySearch:
     async def facts_of_gossip(self) -> NodeFacts:
         """Raises ``RostraError`` if gossip does not respond."""
         try:
-            status = await self.gossip.get_status(ANSWER_S, without_pools=True)
+            status = await self.gossip.get_status(RESPONSE_S, without_pools=True)
         except Unsupported:  # the name leads to another role
             self._wiring.reconnect("gossip")
             raise
@@ -176,7 +176,7 @@ class IdentitySearch:
         """Returns None if gossip is older than 0.11, or does not take this process for one of its node."""
         stub = ProcessServiceStub(self._wiring.unaddressed("gossip"))
         try:
-            listed: GetListResponse = await answer_of(stub.GetList(GetListRequest(), timeout=ANSWER_S))
+            listed: GetListResponse = await answer_of(stub.GetList(GetListRequest(), timeout=RESPONSE_S))
         except (Unsupported, PermissionDenied):
             return None
         return listed
@@ -186,7 +186,7 @@ class IdentitySearch:
         for address in self._wiring.addresses(source):
             channel = AddressedChannel(self._wiring.channel_at(source, address), lambda: cluster)
             with contextlib.suppress(RostraError):  # a service of another cluster refuses the call
-                await answer_of(is_serving(channel, timeout_s=ANSWER_S))
+                await answer_of(is_serving(channel, timeout_s=RESPONSE_S))
                 return True
         return False
 
@@ -249,7 +249,7 @@ class IdentitySearch:
         has_token = not acl.enabled or acl.tokens.default or (acl.tokens.dns and roles == ("dns",))
         if WITHOUT_LISTENER.issuperset(roles) and "upstreams.catalog" in self._loaded.given and has_token:
             with contextlib.suppress(RostraError):
-                self.is_provisional = await answer_of(is_serving(self._wiring.channel("catalog"), timeout_s=ANSWER_S))
+                self.is_provisional = await answer_of(is_serving(self._wiring.channel("catalog"), timeout_s=RESPONSE_S))
         return NodeFacts(configured(), enforces=not acl.enabled) if self.is_provisional else None
 
 

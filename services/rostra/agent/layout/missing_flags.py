@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rostra.agent")
 
-ANSWER_S: Final = 1.0
+RESPONSE_S: Final = 1.0
 WARN_S: Final = 30.0
 
 
@@ -83,7 +83,7 @@ class MissingFlags(Part):
     async def _seek(self, role: str) -> None:
         process = self._process
         try:
-            await answer_of(is_serving(process.wiring.channel(role), timeout_s=ANSWER_S))
+            await answer_of(is_serving(process.wiring.channel(role), timeout_s=RESPONSE_S))
         except RostraError as error:
             self._sought[role] = str(error)
         else:

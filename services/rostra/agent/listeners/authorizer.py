@@ -37,7 +37,7 @@ LOOK_S: Final = 1.0
 REPORT_MS: Final = 10_000
 """The stream to the catalog needs no reports. With rarer ones, gRPC would send pings instead."""
 NOTE: Final = "catalog-has-acl"
-"""A file in the data directory, so that the process is not open between its start and the first answer of its catalog."""
+"""A file in the data directory, so that the process is not open between its start and the first response of its catalog."""
 OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
 
 
@@ -138,7 +138,7 @@ class ListenerAuthorizer:
         return CatalogStreamClient(self._process.wiring.channel("catalog"), self._process.identity, "consensus")
 
     async def _look(self) -> None:
-        """Only a catalog with access control has this method. While the catalog is silent, its last answer counts."""
+        """Only a catalog with access control has this method. While the catalog is silent, its last response counts."""
         try:
             await AccessReplicationClient(self._process.wiring.channel("catalog")).status(LOOK_S)
         except Unsupported:

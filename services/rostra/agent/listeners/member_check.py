@@ -159,8 +159,8 @@ class MemberCheck:
                     self._make_claim(holder)
                     await asyncio.sleep(0)
             if claiming := [holder for holder in holders if holder.claim is not None]:
-                answer = await self._ask(())
-                due = [holder for holder in claiming if holder.index is None or (answer is not None and holder.index != answer.index)]
+                response = await self._ask(())
+                due = [holder for holder in claiming if holder.index is None or (response is not None and holder.index != response.index)]
                 for first in range(0, len(due), MAX_CLAIMS):
                     for holder in await self._refused(due[first : first + MAX_CLAIMS]):
                         del self._holders[holder.pem]
@@ -190,14 +190,14 @@ class MemberCheck:
 
     async def _refused(self, holders: Sequence[_Holder]) -> list[_Holder]:
         """Asks the catalog about their claims. While it is silent, its last verdict counts."""
-        answer = await self._ask([holder.claim for holder in holders if holder.claim is not None])
-        if answer is None:
+        response = await self._ask([holder.claim for holder in holders if holder.claim is not None])
+        if response is None:
             return [holder for holder in holders if holder.index is None]
-        refused = [holders[place] for place in answer.refused]
+        refused = [holders[place] for place in response.refused]
         for holder in holders:
-            holder.index = answer.index
+            holder.index = response.index
         for holder in refused:
-            holder.is_removed = answer.is_certain
+            holder.is_removed = response.is_certain
         return refused
 
     async def _ask(self, claims: Sequence[MemberClaim]) -> CheckMembersResponse | None:

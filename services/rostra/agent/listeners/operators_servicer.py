@@ -22,22 +22,22 @@ class OperatorsByCatalog(consensus_pb2_grpc.ConsensusServiceServicer):
         self, request: consensus_pb2.GetConfigurationRequest, context: Any
     ) -> consensus_pb2.GetConfigurationResponse:
         asked = catalog_pb2.GetServersRequest(from_leader=request.from_leader)
-        answer: catalog_pb2.GetServersResponse = await answer_of(self._catalog.GetServers(asked, timeout=_left_s(context)))
-        return answer.servers
+        response: catalog_pb2.GetServersResponse = await answer_of(self._catalog.GetServers(asked, timeout=_left_s(context)))
+        return response.servers
 
     async def ChangeMember(self, request: consensus_pb2.ChangeMemberRequest, context: Any) -> consensus_pb2.ChangeMemberResponse:
         if request.action != consensus_pb2.MEMBER_CHANGE_ACTION_REMOVE or request.only_at_index:  # a new member would get all secrets
             raise PermissionDenied("Permission denied: a token can only remove a member, without only_at_index")
         asked = catalog_pb2.RemoveServerRequest(id=request.member.id)
-        answer = await answer_of(self._catalog.RemoveServer(asked, timeout=_left_s(context)))
-        return consensus_pb2.ChangeMemberResponse(index=answer.index)
+        response = await answer_of(self._catalog.RemoveServer(asked, timeout=_left_s(context)))
+        return consensus_pb2.ChangeMemberResponse(index=response.index)
 
     async def TransferLeadership(
         self, request: consensus_pb2.TransferLeadershipRequest, context: Any
     ) -> consensus_pb2.TransferLeadershipResponse:
         asked = catalog_pb2.HandOverLeadershipRequest(node_id=request.node_id)
-        answer = await answer_of(self._catalog.HandOverLeadership(asked, timeout=_left_s(context)))
-        return consensus_pb2.TransferLeadershipResponse(leader=answer.leader)
+        response = await answer_of(self._catalog.HandOverLeadership(asked, timeout=_left_s(context)))
+        return consensus_pb2.TransferLeadershipResponse(leader=response.leader)
 
 
 def _left_s(context: Any) -> float:

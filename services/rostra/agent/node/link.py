@@ -29,7 +29,7 @@ log = logging.getLogger("rostra.agent")
 REPORT_S: Final = 1.0
 """Between the reports of a process that is not ready. A running one reports with each round of housekeeping."""
 AGAIN_S: Final = 0.25
-FIRST_ANSWER_S: Final = 3.0
+FIRST_RESPONSE_S: Final = 3.0
 GOODBYE_S: Final = 1.0
 MAX_UNSENT: Final = 64
 
@@ -61,7 +61,7 @@ class Link(Part):
     async def start(self) -> None:
         self._task = asyncio.create_task(self._keep_reporting(), name="reports to gossip")
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._tried.wait(), FIRST_ANSWER_S)
+            await asyncio.wait_for(self._tried.wait(), FIRST_RESPONSE_S)
         if self._task.done():
             self._task.result()
 

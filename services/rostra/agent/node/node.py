@@ -15,7 +15,7 @@ from msgspec import Struct, field
 from rostra.agent.node.link import why_not_reached
 from rostra.agent.node.metrics import metrics_of
 from rostra.agent.node.own import OwnProcess
-from rostra.agent.node.relay import ANSWER_S, SHORT_S
+from rostra.agent.node.relay import RESPONSE_S, SHORT_S
 from rostra.agent.node.roster import troubles_of
 from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.stream_tasks import StreamTasks
@@ -107,7 +107,7 @@ class Node:
 
     async def metrics(self) -> OtherMetrics:
         outcomes = await self.order(ProcessOrder(metrics=True))
-        await take_turn("metrics of the node")  # the answers for many scrapes may arrive together
+        await take_turn("metrics of the node")  # the responses for many scrapes may arrive together
         return metrics_of(outcomes.done, [each for each in self.listed() if each.id != self.own.id])
 
     async def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[StreamLogsResponse], None]:
@@ -125,12 +125,12 @@ class Node:
             told: Mapping[str, str] = {}
             while True:
                 try:
-                    async with contextlib.aclosing(self._relayed(order, None)) as answers:
-                        async for answer in answers:
+                    async with contextlib.aclosing(self._relayed(order, None)) as responses:
+                        async for response in responses:
                             told = {}
-                            if answer.outcome.error:
-                                tell(extra={"missed": answer.process, "reason": answer.outcome.error})
-                            await lines.put(answer.outcome.lines)
+                            if response.outcome.error:
+                                tell(extra={"missed": response.process, "reason": response.outcome.error})
+                            await lines.put(response.outcome.lines)
                 except RostraError as error:
                     missed = self._all_missed(error)
                     for name in missed.keys() - told.keys():
@@ -151,11 +151,11 @@ class Node:
         if self._stub is None:
             return outcomes
         try:
-            async for answer in self._relayed(order, (ANSWER_S.get(order.WhichOneof("kind") or "") or SHORT_S) + AGAIN_S):
-                if answer.outcome.error:
-                    outcomes.missed[answer.process] = answer.outcome.error
+            async for response in self._relayed(order, (RESPONSE_S.get(order.WhichOneof("kind") or "") or SHORT_S) + AGAIN_S):
+                if response.outcome.error:
+                    outcomes.missed[response.process] = response.outcome.error
                 else:
-                    outcomes.done[answer.process] = answer.outcome
+                    outcomes.done[response.process] = response.outcome
         except RostraError as error:
             outcomes.missed = {name: reason for name, reason in self._all_missed(error).items() if name not in outcomes.done}
         return outcomes

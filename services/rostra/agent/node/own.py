@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from rostra.agent.tokens import AgentTokens
     from rostra.consensus.service.engine import Engine
 
-LAST_ANSWER_S: Final = 0.1
-"""Time for the answer to the request that ends the process."""
+LAST_RESPONSE_S: Final = 0.1
+"""Time for the response to the request that ends the process."""
 MAX_REASON_CHARACTERS: Final = 300
 LINES_AT_ONCE: Final = 16
 LINE_CHARACTERS: Final = 15_000
@@ -183,7 +183,7 @@ class OwnProcess:
             case "leaving_ms":
                 self._stay_s = order.leaving_ms / 1000
             case "stop":
-                asyncio.get_running_loop().call_later(LAST_ANSWER_S, self._stop)
+                asyncio.get_running_loop().call_later(LAST_RESPONSE_S, self._stop)
             case _:
                 raise Unsupported("its version does not know this order")
         return OrderOutcome()

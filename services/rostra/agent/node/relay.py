@@ -73,7 +73,7 @@ LOOK_S: Final = 1.0
 REPEAT_AFTER: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
 PROBE_S: Final = 2.0
-ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "leave_raft": HANDOVER_S + 5.0, "logs": None}
+RESPONSE_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "leave_raft": HANDOVER_S + 5.0, "logs": None}
 """The time that the processes have for an order. For other orders it is ``SHORT_S``."""
 SHORT_S: Final = 2.0
 TOO_LATE: Final = "it did not answer in time"
@@ -110,21 +110,21 @@ class _Order:
         self.request = request
         self.is_standing = request.order.HasField("logs")
         self.open: dict[str, str] = {}
-        self.answers: asyncio.Queue[RelayResponse] = asyncio.Queue()
+        self.responses: asyncio.Queue[RelayResponse] = asyncio.Queue()
         self._lost = 0
 
     def take(self, process_id: str, outcome: OrderOutcome) -> None:
         name = self.open.get(process_id) if self.is_standing and not outcome.error else self.open.pop(process_id, None)
         if name is None:
             return
-        if self.is_standing and not outcome.error and self.answers.qsize() >= MAX_UNSENT:
+        if self.is_standing and not outcome.error and self.responses.qsize() >= MAX_UNSENT:
             self._lost += sum(1 + line.lost for line in outcome.lines)
             return
-        answer = RelayResponse(process=name, outcome=outcome)
-        if answer.outcome.lines:
-            answer.outcome.lines[0].lost += self._lost
+        response = RelayResponse(process=name, outcome=outcome)
+        if response.outcome.lines:
+            response.outcome.lines[0].lost += self._lost
             self._lost = 0
-        self.answers.put_nowait(answer)
+        self.responses.put_nowait(response)
 
 
 class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
@@ -250,7 +250,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             order.open[self._own.id], is_for_own = self._own.roles[0], False
             await self._carry_out(order)
         self._orders[order_id] = order
-        limit_s = ANSWER_S.get(kind, SHORT_S)
+        limit_s = RESPONSE_S.get(kind, SHORT_S)
         late = None if limit_s is None else asyncio.get_running_loop().call_later(limit_s, _give_up, order)
         try:
             async with StreamTasks() as tasks:
@@ -260,8 +260,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 if is_for_own:
                     order.open[self._own.id] = self._own.roles[0]
                     tasks.start(self._carry_out(order), "order")
-                while order.is_standing or order.open or not order.answers.empty():
-                    yield await order.answers.get()
+                while order.is_standing or order.open or not order.responses.empty():
+                    yield await order.responses.get()
         finally:
             del self._orders[order_id]
             if late is not None:

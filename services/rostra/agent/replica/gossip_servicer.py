@@ -38,11 +38,11 @@ class ServersGossip:
 
     async def ListMembers(self, request: gossip_pb2.ListMembersRequest, context: Any) -> gossip_pb2.ListMembersResponse:
         connection = await self._servers.connection()
-        return await self._first_answer(connection, lambda stub: answer_of(stub.ListMembers(request, timeout=self._servers.hold_s)))
+        return await self._first_response(connection, lambda stub: answer_of(stub.ListMembers(request, timeout=self._servers.hold_s)))
 
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
         connection = await self._servers.connection()
-        return await self._first_answer(connection, lambda stub: answer_of(stub.ListCoordinates(request, timeout=self._servers.hold_s)))
+        return await self._first_response(connection, lambda stub: answer_of(stub.ListCoordinates(request, timeout=self._servers.hold_s)))
 
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
         """Passes a server's stream on. It ends with ``Unavailable`` when the views move, because only they notice a frozen server."""
@@ -52,13 +52,13 @@ class ServersGossip:
             return await anext(messages, None), messages
 
         connection = await self._servers.connection()
-        message, messages = await self._first_answer(connection, begin)
+        message, messages = await self._first_response(connection, begin)
         async with aclosing(messages):
             while message is not None:
                 yield message
                 message = await connection.follow(anext(messages, None), min(Reason))
 
-    async def _first_answer(self, connection: Connection, ask: Callable[[GossipServiceAsyncStub], Awaitable[T]]) -> T:
+    async def _first_response(self, connection: Connection, ask: Callable[[GossipServiceAsyncStub], Awaitable[T]]) -> T:
         first = connection.upstream
         servers = [first, *(each for each in self._upstreams.candidates() if each.address != first.address)]
         failures, without_service = [], []

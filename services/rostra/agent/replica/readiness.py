@@ -1,5 +1,5 @@
 """When a replica is ready: from the moment that it has caught up until SIGTERM. It stays ready without servers, because an outage would
-otherwise take all replicas, and their stale answers, out of the balancer. It is not ready on a cluster that awaits its
+otherwise take all replicas, and their stale responses, out of the balancer. It is not ready on a cluster that awaits its
 restore, where no service has instances."""
 
 from __future__ import annotations

@@ -145,7 +145,7 @@ class DatacenterViews(Part):
     async def list(self) -> Sequence[str]:
         """Returns the names of all datacenters, nearest first. Raises if no catalog answers."""
         found = await self._catalogs.list_datacenters()
-        # The caller may use these names at once. But the answer may be older than the list of the stream, which is not sent again.
+        # The caller may use these names at once. But the response may be older than the list of the stream, which is not sent again.
         # An outdated response must not bring back a removed link, so only the stream adds links.
         self._known = {**self._others([each for each in found if not each.is_link]), **self._told}
         self._close_link_hubs()

@@ -18,7 +18,7 @@ from rostra.common.role_clients.calls import answer_of
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2, raft_pb2
 
-ANSWER_S: Final = 1.0
+RESPONSE_S: Final = 1.0
 """For each of the two rounds of calls. Both must fit into the time of the verdict about the servers."""
 MAX_ASKED: Final = 16
 """In one round."""
@@ -79,7 +79,7 @@ class Elections:
         async def is_unjoined(entry: str) -> bool:
             with suppress(TimeoutError):
                 try:
-                    addresses = await asyncio.wait_for(resolve(entry, settings.ports.serf_lan), ANSWER_S)
+                    addresses = await asyncio.wait_for(resolve(entry, settings.ports.serf_lan), RESPONSE_S)
                 except RostraError:
                     return True
                 return known.isdisjoint((each.host, each.port) for each in addresses)
@@ -93,7 +93,7 @@ async def _get_status(channel: aio.Channel) -> Status:
     """Calls without the generated stubs, which client agents do not load."""
     request = consensus_pb2.ConsensusServiceGetStatusRequest
     method = channel.unary_unary("/rostra.v1.ConsensusService/GetStatus", request.SerializeToString, Status.FromString)
-    return await answer_of(method(request(), timeout=ANSWER_S))
+    return await answer_of(method(request(), timeout=RESPONSE_S))
 
 
 def _statuses(outcomes: Mapping[str, Outcome]) -> list[Status]:

@@ -52,7 +52,7 @@ def to_remove(tables: AccessTables, removed: Iterable[tuple[AccessKind, str]]) -
 
 def missing(tables: AccessTables, received: Mapping[AccessKind, Set[str]], *, tokens: bool) -> list[tuple[AccessKind, str]]:
     """The records that the primary datacenter does not have. ``received`` has the keys of all its records. Raises ``Conflict`` if it
-    has not even the built-in ones: such an answer must not remove anything."""
+    has not even the built-in ones: such a response must not remove anything."""
     if MANAGEMENT_POLICY not in received[AccessKind.POLICY] or (tokens and ANONYMOUS_TOKEN not in received[AccessKind.TOKEN]):
         raise Conflict("the primary datacenter has sent no built-in records: its access control has not begun")
     return [(kind, key) for kind in COPIED for key, _ in tables.by_kind[kind].items() if key not in received[kind]]

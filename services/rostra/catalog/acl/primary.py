@@ -39,7 +39,7 @@ class PrimaryWrites:
         self._settings = settings
 
     async def forward(self, method: Callable[..., Any], request: Any, timeout_s: float | None) -> Any:
-        """The answer of the primary datacenter, or None if the write belongs here."""
+        """The response of the primary datacenter, or None if the write belongs here."""
         settings = self._settings
         if settings is None:
             return None
@@ -49,12 +49,12 @@ class PrimaryWrites:
             return None
         forwarded = as_forwarded(request)
         forwarded.header.datacenter, forwarded.header.secondary = settings.primary, self._datacenters.own
-        answer = await self._datacenters.forward(method, forwarded, settings.primary, timeout_s, CallKind.WRITE)
+        response = await self._datacenters.forward(method, forwarded, settings.primary, timeout_s, CallKind.WRITE)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(ARRIVAL_S):
-                while not self._has_arrived(request, answer):
+                while not self._has_arrived(request, response):
                     await self._driver.publications.changed((ACCESS_TOPIC,))
-        return answer
+        return response
 
     @property
     def _tables(self) -> AccessTables:
@@ -102,17 +102,17 @@ class PrimaryWrites:
             record = self._tables.tokens.find(digest(record_id))
         return record is None or bool(record.origin)
 
-    def _has_arrived(self, request: Any, answer: Any) -> bool:
+    def _has_arrived(self, request: Any, response: Any) -> bool:
         """Whether this datacenter has the copy of what was written."""
-        match answer:
+        match response:
             case acl_pb2.SetAclRecordResponse():
-                written = access_record_from_proto(answer.record)
+                written = access_record_from_proto(response.record)
             case acl_pb2.DeleteAclRecordResponse():
                 return request.id.lower() not in self._tables.by_kind[access_kind_from_proto(request.kind)]
             case acl_pb2.LogoutAclResponse():
                 return self._tables.tokens.find(digest(TOKEN.get())) is None
             case _:
-                written = token_from_proto(answer.token)
+                written = token_from_proto(response.token)
         assert isinstance(written, Policy | Role | Token), "no other records are forwarded"
         copy = self._tables.by_kind[kind_of(written)].get(access_key(written))
         return copy is not None and change_hash(copy) == change_hash(written)

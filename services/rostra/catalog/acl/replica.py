@@ -85,7 +85,7 @@ class AccessReplica:
     async def _watch_age(self) -> None:
         while True:
             if not self._leader.is_here:
-                with contextlib.suppress(RostraError):  # without an answer, the last proof grows old
+                with contextlib.suppress(RostraError):  # without a response, the last proof grows old
                     self._learn(await AccessReplicationClient(await self._leader.get()).status(LOOK_S))
             self._judge()
             await asyncio.sleep(LOOK_S)
@@ -159,9 +159,9 @@ class AccessReplica:
         request = acl_replication_pb2.WatchAclRecordsRequest(header=header, tokens=settings.copies_tokens, level=COMMAND_LEVEL)
         keys: dict[AccessKind, set[str]] | None = {kind: set() for kind in COPIED}
         removed: list[tuple[AccessKind, str]] = []
-        async with aclosing(self._datacenters.forward_stream(_watch, settings.primary, request)) as answers:
+        async with aclosing(self._datacenters.forward_stream(_watch, settings.primary, request)) as responses:
             while self._leadership.current.is_leader and self._leadership.current.term == term and self._driver.state.store is store:
-                changes = await self._next(answers)
+                changes = await self._next(responses)
                 await self._store(changes.records, term)
                 removed += changes.removed
                 if keys is not None:
@@ -178,11 +178,11 @@ class AccessReplica:
                 elif self._age.is_stale(_now()):
                     self._failed(Unavailable(f"no leader of the datacenter {settings.primary} confirms the copies"))
 
-    async def _next(self, answers: AsyncGenerator[Any, None]) -> AccessChanges:
+    async def _next(self, responses: AsyncGenerator[Any, None]) -> AccessChanges:
         try:
             with acting_for(self._settings.token()):
                 async with asyncio.timeout(SILENCE_S):
-                    return await changes_from_proto(await anext(answers))
+                    return await changes_from_proto(await anext(responses))
         except TimeoutError:
             raise Unavailable(f"the datacenter {self._settings.primary} was silent for {SILENCE_S:g} s") from None
         except StopAsyncIteration:

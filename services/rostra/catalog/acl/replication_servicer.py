@@ -85,8 +85,8 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
 
         async def there(channel: aio.Channel) -> acl_replication_pb2.GetAclReplicationResponse:
             stub = acl_replication_pb2_grpc.AclReplicationServiceStub(channel)
-            answer: acl_replication_pb2.GetAclReplicationResponse = await answer_of(stub.GetAclReplication(request, timeout=HOLD_S))
-            return answer
+            response: acl_replication_pb2.GetAclReplicationResponse = await answer_of(stub.GetAclReplication(request, timeout=HOLD_S))
+            return response
 
         return await self._leader.ask(here, there, timeout_s(request.header))
 

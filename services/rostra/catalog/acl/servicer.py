@@ -200,12 +200,12 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ListAdmittedNodes(self, request: acl_pb2.ListAdmittedNodesRequest, context: Any) -> acl_pb2.ListAdmittedNodesResponse:
         await self._require(Level.READ, request.header)
-        answer, page = acl_pb2.ListAdmittedNodesResponse(lists_policies=True), NamedPage(request, "admitted", max_bytes=RAISED_BYTES)
+        response, page = acl_pb2.ListAdmittedNodesResponse(lists_policies=True), NamedPage(request, "admitted", max_bytes=RAISED_BYTES)
         members = await self._fresh_members(request.header)
         listed = members.listed(page.after[0], await members.heartbeats.failures(), only_edges=request.only_edges)
-        await page.fill(answer.nodes, listed, admitted_node_to_proto)
-        answer.next = page.next
-        return answer
+        await page.fill(response.nodes, listed, admitted_node_to_proto)
+        response.next = page.next
+        return response
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def SetNodePolicies(self, request: acl_pb2.SetNodePoliciesRequest, context: Any) -> acl_pb2.SetNodePoliciesResponse:
@@ -225,14 +225,14 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             return await answer_of(acl_pb2_grpc.AclServiceStub(channel).RemoveAdmittedNode(request, timeout=HOLD_S))
 
         with self._audit.record(Change("remove", "node", request.name), request.header.request_id) as recording:
-            answer: acl_pb2.RemoveAdmittedNodeResponse
+            response: acl_pb2.RemoveAdmittedNodeResponse
             if request.name.lower() == self._node_name.lower():
-                answer = await self._leader.ask(members.step_aside, there)
+                response = await self._leader.ask(members.step_aside, there)
             else:
                 done = await members.remove(request.name, revokes=request.revoke_invitation, author=client_author(caller.accessor_id))
-                answer = acl_pb2.RemoveAdmittedNodeResponse(**asdict(done))
+                response = acl_pb2.RemoveAdmittedNodeResponse(**asdict(done))
             recording.outcome = CommandOutcome(self._state.applied_index)
-        return answer
+        return response
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     @in_primary(acl_pb2_grpc.AclServiceStub)
@@ -263,12 +263,12 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             record = read_only.unstored(self._tables)
         if record is None or self._has_expired(record):
             raise NotFound(NOT_FOUND)
-        answer = acl_pb2.GetAclRecordResponse(record=access_record_to_proto(_visible(record, caller)), meta=meta)
+        response = acl_pb2.GetAclRecordResponse(record=access_record_to_proto(_visible(record, caller)), meta=meta)
         if request.expanded and isinstance(record, Token):
             found, settings = expanded(self._tables, record), self._settings
             expansion = Expansion(found.policies, found.roles, settings.denies_by_default, settings.down_policy, self._node_name)
-            answer.expansion.CopyFrom(expansion_to_proto(expansion))
-        return answer
+            response.expansion.CopyFrom(expansion_to_proto(expansion))
+        return response
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ListAclRecords(self, request: acl_pb2.ListAclRecordsRequest, context: Any) -> acl_pb2.ListAclRecordsResponse:

@@ -32,7 +32,7 @@ RETRY_S: Final = 0.25
 
 
 class Server(Struct):
-    """Another server. ``mode`` is its last answer, which also counts while it is down; None: it has given none. ``was_asked``: an attempt
+    """Another server. ``mode`` is its last response, which also counts while it is down; None: it has given none. ``was_asked``: an attempt
     has ended."""
 
     member: RaftMember

@@ -21,8 +21,8 @@ MAX_TOKENS: Final = 65_536
 """Most tokens of one stream, which is more than a hub keeps. Each takes about 700 bytes here."""
 MAX_BATCH: Final = 1024
 """Most tokens that one request adds, most that it removes, and most in one answer."""
-MAX_ANSWER_BYTES: Final = 256 * 1024
-"""An answer ends when its grants have this size."""
+MAX_RESPONSE_BYTES: Final = 256 * 1024
+"""A response ends when its grants have this size."""
 MAX_KEPT_BYTES: Final = 16 * 1024 * 1024
 """Most bytes of encoded grants that are kept until a record of access control changes."""
 KEPT_BYTES: Final = 1024
@@ -178,7 +178,7 @@ class StreamTokens:
                     places[grants] = len(message.grants)
                     size += len(grants)
                 state.grants = places[grants]
-            if size >= MAX_ANSWER_BYTES or time_slice.is_over():
+            if size >= MAX_RESPONSE_BYTES or time_slice.is_over():
                 break
         return SendTokens(message, size)
 

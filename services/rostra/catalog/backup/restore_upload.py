@@ -61,7 +61,7 @@ LEFT_FREE_BYTES: Final = 1 << 30
 this amount."""
 PROGRESS_EVERY_S: Final = 0.2
 MAX_ANSWERED: Final = 1000
-"""Most findings, and most tokens, in the answer to a restore."""
+"""Most findings, and most tokens, in the response to a restore."""
 
 
 class Admitting(NamedTuple):

@@ -87,10 +87,10 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
             raise BadRequest("the first message of a restore is its header", field="header")
         datacenter = first.header.datacenter
         if self.datacenters.is_remote(datacenter):
-            answers = self.datacenters.forward_stream(_restore_snapshot, datacenter, first, request_iterator, CallKind.BACKUP)
-            async with aclosing(answers):
-                async for answer in answers:
-                    yield answer
+            responses = self.datacenters.forward_stream(_restore_snapshot, datacenter, first, request_iterator, CallKind.BACKUP)
+            async with aclosing(responses):
+                async for response in responses:
+                    yield response
             return
         with self._audit.record(Change("restore", "backup"), first.header.request_id) as recording:
             caller = await self._reads.caller(first.header)
@@ -118,8 +118,8 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
                 self._is_restoring = False
         findings = [snapshot_pb2.RestoreFinding(**asdict(each)) for each in restored.findings]
         tokens = [snapshot_pb2.RestoreTokenChange(**asdict(each)) for each in restored.tokens]
-        answer = snapshot_pb2.SnapshotRestored(**{**asdict(restored), "findings": findings, "tokens": tokens})
-        yield snapshot_pb2.RestoreSnapshotResponse(restored=answer)
+        response = snapshot_pb2.SnapshotRestored(**{**asdict(restored), "findings": findings, "tokens": tokens})
+        yield snapshot_pb2.RestoreSnapshotResponse(restored=response)
 
     def _check_free(self) -> None:
         if self._is_restoring:

@@ -25,7 +25,7 @@ log = logging.getLogger("rostra.catalog")
 MAX_REAPED: Final = 16_384
 """Most reaped members remembered. The oldest are forgotten first."""
 ASK_EVERY_S: Final = 1.0
-ANSWER_S: Final = 2.0
+RESPONSE_S: Final = 2.0
 """Gossip counts as unreachable if it takes longer to answer."""
 
 
@@ -139,7 +139,7 @@ class MemberTracker:
             await next_beat(ASK_EVERY_S)
             overdue_s = asyncio.get_running_loop().time() - self._heartbeat_at - ASK_EVERY_S
             if overdue_s > ASK_EVERY_S / 4:
-                await self._gossip.check_answers(ANSWER_S - overdue_s if overdue_s < 1.25 * ASK_EVERY_S else ANSWER_S)
+                await self._gossip.check_answers(RESPONSE_S - overdue_s if overdue_s < 1.25 * ASK_EVERY_S else RESPONSE_S)
 
     def _take(self, event: MemberEvent) -> None:
         match event:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Sequence
 from typing import Final, TypeAlias
 
 from rostra.catalog.cluster.absences import Absences
-from rostra.catalog.cluster.member_tracker import ANSWER_S, MemberTracker
+from rostra.catalog.cluster.member_tracker import RESPONSE_S, MemberTracker
 from rostra.catalog.cluster.reconcile import as_member, is_critical, is_missing, may_be_its
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
@@ -125,17 +125,17 @@ class MissingNodes:
                 # A critical node is not sought: it may come from the backup of another cluster, whose pool must not merge with this one.
                 sought.append(node)
         if (sought or failed) and not await self._stays_out():
-            await self._gossip.report_missing(self._some(sought), self._some(failed), ANSWER_S)
+            await self._gossip.report_missing(self._some(sought), self._some(failed), RESPONSE_S)
 
     async def _stays_out(self) -> bool:
         """Whether ``rostra leave`` has taken this server out of the cluster that its catalog remembers. A server that is still a member
         of a working cluster, such as the only voter, must find the nodes."""
-        status = await self._gossip.get_status(ANSWER_S, without_pools=True)
+        status = await self._gossip.get_status(RESPONSE_S, without_pools=True)
         if not status.stays_out:
             return False
         if not self._leadership.current.leader:
             return True
-        configuration = await self._leadership.configurations.get_configuration(ANSWER_S)
+        configuration = await self._leadership.configurations.get_configuration(RESPONSE_S)
         return all(member.node_id != status.identity.id for member in configuration.members)
 
     def _is_listed(self, node: Node, listed: Sequence[Member]) -> bool:

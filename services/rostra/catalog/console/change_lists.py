@@ -39,7 +39,7 @@ _time_ns = attrgetter("time_ns")
 
 
 class Sight:
-    """What a caller may see of the changes. The same nodes and services come again and again, so the answers are kept."""
+    """What a caller may see of the changes. The same nodes and services come again and again, so the responses are kept."""
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
@@ -120,7 +120,7 @@ class ChangeList:
             yield from self._count(self._keys, self._sight.sees_all_keys and not self._query)
 
     def answer(self) -> console_pb2.ListChangesResponse:
-        """The answer without ``meta``."""
+        """The response without ``meta``."""
         return console_pb2.ListChangesResponse(
             now_ms=self._now_ms,
             reaches_ms=self._reaches_ms,

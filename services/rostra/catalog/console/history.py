@@ -72,7 +72,7 @@ class ServiceHistory:
             yield from self._thin_out()
 
     def answer(self) -> console_pb2.GetServiceHistoryResponse:
-        """The answer without ``meta``."""
+        """The response without ``meta``."""
         steps = map(_step_to_proto, reversed(self._steps))
         return console_pb2.GetServiceHistoryResponse(now_ms=self._now_ms, reaches_ms=self._reaches_ms, steps=steps)
 

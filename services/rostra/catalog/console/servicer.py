@@ -76,8 +76,8 @@ servers."""
 KEYS_DELAY_MS: Final = 2000
 """Key writes wake the overview only after this time. Otherwise each open console would scan all nodes four times a second."""
 LATEST_CHANGES: Final = 5
-MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
-"""Most bytes of rows in an answer. It then has fewer rows than were asked for."""
+MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
+"""Most bytes of rows in a response. It then has fewer rows than were asked for."""
 MAX_TAGS: Final = 100
 
 
@@ -181,10 +181,10 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         if request.kind not in console_pb2.ChangeKind.values():
             raise BadRequest(f"unknown kind {request.kind}", field="kind")
         meta, caller = await self._read(request.header, request.read, CHANGES)
-        answer = await self._changes(request, caller)
-        answer.meta.CopyFrom(meta)
-        answer.hides_keys = has_keys(request) and _hides_keys(caller)
-        return answer
+        response = await self._changes(request, caller)
+        response.meta.CopyFrom(meta)
+        response.hides_keys = has_keys(request) and _hides_keys(caller)
+        return response
 
     @in_any_datacenter(ConsoleServiceStub)
     async def GetServiceHistory(self, request: console_pb2.GetServiceHistoryRequest, context: Any) -> console_pb2.GetServiceHistoryResponse:
@@ -194,9 +194,9 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         history = ServiceHistory(self._state, request, caller, now_ms())
         async for _ in in_slices(history.scan(), await begin_request()):
             pass
-        answer = history.answer()
-        answer.meta.CopyFrom(meta)
-        return answer
+        response = history.answer()
+        response.meta.CopyFrom(meta)
+        return response
 
     @in_any_datacenter(ConsoleServiceStub)
     async def GetNodeImpact(self, request: console_pb2.GetNodeImpactRequest, context: Any) -> console_pb2.GetNodeImpactResponse:
@@ -210,13 +210,13 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     @in_any_datacenter(ConsoleServiceStub)
     async def CountUnrunChecks(self, request: console_pb2.CountUnrunChecksRequest, context: Any) -> console_pb2.CountUnrunChecksResponse:
         meta, caller = await self._read(request.header, request.read, (*HEALTH, SESSIONS_TOPIC))
-        answer = await self.unrun.count(caller, with_replicas=caller.permissions.allows(Resource.OPERATOR, Level.READ))
-        if (answer.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN or self._heartbeats.is_refused) and not self._leader.is_here:
+        response = await self.unrun.count(caller, with_replicas=caller.permissions.allows(Resource.OPERATOR, Level.READ))
+        if (response.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN or self._heartbeats.is_refused) and not self._leader.is_here:
             with suppress(RostraError):  # with ACLs but no certificates, the leader responds only to the caller's token
                 leader = ConsoleServiceStub(await self._leader.get())
-                answer = await answer_of(leader.CountUnrunChecks(request, timeout=LEADER_TIMEOUT_S / 2))
-        answer.meta.CopyFrom(meta)
-        return answer
+                response = await answer_of(leader.CountUnrunChecks(request, timeout=LEADER_TIMEOUT_S / 2))
+        response.meta.CopyFrom(meta)
+        return response
 
     @in_any_datacenter(ConsoleServiceStub)
     async def ListLocks(self, request: console_pb2.ListLocksRequest, context: Any) -> console_pb2.ListLocksResponse:
@@ -263,8 +263,8 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             with suppress(RostraError):  # with the caller's token, as in CountUnrunChecks
                 leader = ConsoleServiceStub(await self._leader.get())
                 instance = console_pb2.ListInstancesRequest(node=request.node, id=request.id)
-                answer: console_pb2.ListInstancesResponse = await answer_of(leader.ListInstances(instance, timeout=LEADER_TIMEOUT_S / 2))
-                return answer.gateways or gateways
+                response: console_pb2.ListInstancesResponse = await answer_of(leader.ListInstances(instance, timeout=LEADER_TIMEOUT_S / 2))
+                return response.gateways or gateways
         return gateways
 
     async def _wait_for_health(self, request: console_pb2.GetOverviewRequest) -> common_pb2.ReadOptions:
@@ -281,7 +281,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Sequence[Topic]
     ) -> tuple[common_pb2.ReadMeta, Caller]:
         """Waits until the state is fresh enough and, for a blocking query, until one of the topics has changed. Returns the freshness of
-        the answer, and who the request acts for. What is read afterwards may be newer, so the next blocking query may return once too
+        the response, and who the request acts for. What is read afterwards may be newer, so the next blocking query may return once too
         often."""
         if options.filter:
             raise BadRequest("the lists of the console have no filter expressions: use the window", field="filter")
@@ -302,13 +302,13 @@ async def _select(selection: Selection[R], rows: Iterable[R]) -> Selected[R]:
 
 
 async def _messages(selected: Selected[R], convert: Callable[[R], Any]) -> tuple[list[Any], Selected[R]]:
-    """The selected rows as messages, as many as fit into an answer."""
+    """The selected rows as messages, as many as fit into a response."""
     messages: list[Any] = []
     size = 0
     async for row in in_slices(selected.rows, await begin_request()):
         messages.append(convert(row))
         size += messages[-1].ByteSize()
-        if size >= MAX_ANSWER_BYTES:
+        if size >= MAX_RESPONSE_BYTES:
             break
     return messages, selected.first(len(messages))
 

@@ -47,7 +47,7 @@ class UnrunChecks:
 
     async def count(self, caller: Caller, *, with_replicas: bool = False) -> CountUnrunChecksResponse:
         """Counts those that the caller may see, and names the first."""
-        store, answer = self._store(), CountUnrunChecksResponse()
+        store, response = self._store(), CountUnrunChecksResponse()
         if any(map(is_runner, store.instances(RUNNER_SERVICE))):
             self._uses_runners = True
         elif store.has_instances(ESM_SERVICE):
@@ -55,7 +55,7 @@ class UnrunChecks:
         agentless = await count_agentless(store, caller)
         if agentless.instances or with_replicas:
             survey = await self._survey()
-            answer.replicas.extend(survey.connected if with_replicas else ())
+            response.replicas.extend(survey.connected if with_replicas else ())
             if agentless.instances:
                 agentless.gateways = survey.gateways
             if survey.HasField("heartbeats") and (agentless.instances or survey.heartbeats.delay_ms):
@@ -65,16 +65,16 @@ class UnrunChecks:
         if agentless.instances or caller.permissions.allows(Resource.OPERATOR, Level.READ):
             agentless.reached_limit = reached_limit(store, self._limits)
         if agentless.ListFields():
-            answer.agentless.CopyFrom(agentless)
+            response.agentless.CopyFrom(agentless)
         if self._uses_runners or (agentless.instances and not store.has_instances(ESM_SERVICE)):
             basis = (caller, store.mark, self._uses_runners)
             if self._scanned[0] != basis:
                 self._scanned = basis, await self._scan(store, caller)
-            answer.MergeFrom(self._scanned[1])
-        return answer
+            response.MergeFrom(self._scanned[1])
+        return response
 
     async def _scan(self, store: Store, caller: Caller) -> CountUnrunChecksResponse:
-        answer, assignments = CountUnrunChecksResponse(), Assignments(store, caller)
+        response, assignments = CountUnrunChecksResponse(), Assignments(store, caller)
         async for check in in_slices(list(store.runner_checks.values()), await begin_request()):
             if not sees_check(caller, check, store):
                 continue
@@ -82,19 +82,19 @@ class UnrunChecks:
             if node is None or not (self._uses_runners or is_virtual(node)) or not (reason := assignments.why_not_run(node, check)):
                 continue
             if is_virtual(node) and reason.startswith((LOOPBACK, NOT_ALLOWED)):  # the application's mistake, not the operator's
-                answer.agentless.refused_checks += 1
+                response.agentless.refused_checks += 1
                 continue
-            answer.count += 1
-            if answer.count == 1 or (node.name, check.check_id) < (answer.node, answer.check_id):
-                answer.node = node.name
-                answer.check_id = check.check_id
-                answer.reason = reason
-        return answer
+            response.count += 1
+            if response.count == 1 or (node.name, check.check_id) < (response.node, response.check_id):
+                response.node = node.name
+                response.check_id = check.check_id
+                response.reason = reason
+        return response
 
     async def measure(self, is_ready: Callable[[], bool]) -> None:
         """Keeps the metric up to date. Runs until it is cancelled."""
         while True:
-            answer = await self.count(unrestricted()) if is_ready() else None
-            _UNRUN.set(math.nan if answer is None else answer.count)
-            export_agentless(None if answer is None else answer.agentless)
+            response = await self.count(unrestricted()) if is_ready() else None
+            _UNRUN.set(math.nan if response is None else response.count)
+            export_agentless(None if response is None else response.agentless)
             await next_beat(MEASURE_S)

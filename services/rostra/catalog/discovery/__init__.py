@@ -1,7 +1,7 @@
 """Nodes, services and checks for clients.
 
 ``servicer``               CatalogService: one call for each read or write
-``lists``                  the answers of its lists, whole or in pages; ``reads`` has their entries, pure
+``lists``                  the responses of its lists, whole or in pages; ``reads`` has their entries, pure
 ``instances``              the message of an instance
 ``service_views``          views of the store for forwarded service watches
 ``record_lists``           the lists of nodes, instances and checks, joined from fragments; ``forms`` has their order and messages

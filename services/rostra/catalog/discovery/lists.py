@@ -58,10 +58,10 @@ class CatalogLists:
         def shown(summary: ServiceSummary) -> catalog_pb2.ServiceSummary | None:
             return summary_to_proto(summary) if sieve.summaries([summary]) else None
 
-        answer = catalog_pb2.ListServicesResponse(meta=meta)
-        await page.fill(answer.services, found, shown, await begin_request())
-        answer.next = page.next
-        return answer
+        response = catalog_pb2.ListServicesResponse(meta=meta)
+        await page.fill(response.services, found, shown, await begin_request())
+        response.next = page.next
+        return response
 
     async def node_services(
         self, request: catalog_pb2.ListNodeServicesRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
@@ -82,13 +82,13 @@ class CatalogLists:
         def shown_check(check: Check) -> catalog_pb2.Check | None:
             return check_message(check, without_output=request.without_check_outputs) if sees_check(caller, check, self._store()) else None
 
-        answer = catalog_pb2.ListNodeServicesResponse(node=node_to_proto(node), meta=meta)
-        page.count(answer.node)
+        response = catalog_pb2.ListNodeServicesResponse(node=node_to_proto(node), meta=meta)
+        page.count(response.node)
         time_slice = await begin_request()
-        await page.fill(answer.services, (((SERVICE, key[1]), each) for key, each in services), shown_service, time_slice)
-        await page.fill(answer.checks, (((CHECK, key[1]), each) for key, each in checks), shown_check, time_slice)
-        answer.next = page.next
-        return answer
+        await page.fill(response.services, (((SERVICE, key[1]), each) for key, each in services), shown_service, time_slice)
+        await page.fill(response.checks, (((CHECK, key[1]), each) for key, each in checks), shown_check, time_slice)
+        response.next = page.next
+        return response
 
     async def inventory(
         self, request: catalog_pb2.ListInventoryRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
@@ -106,14 +106,14 @@ class CatalogLists:
                     yield name, None
                 yield name, inventory
 
-        answer = catalog_pb2.ListInventoryResponse(meta=meta)
-        await page.fill(answer.services, inventories(), Inventory.to_proto, await begin_request())
-        answer.next = page.next
-        answer.hides = not request.after and await self._hides_instances(caller)
-        return answer
+        response = catalog_pb2.ListInventoryResponse(meta=meta)
+        await page.fill(response.services, inventories(), Inventory.to_proto, await begin_request())
+        response.next = page.next
+        response.hides = not request.after and await self._hides_instances(caller)
+        return response
 
     async def _hides_instances(self, caller: Caller) -> bool:
-        """Looks at the whole catalog: an answer for each page would tell between which names the hidden ones are."""
+        """Looks at the whole catalog: a response for each page would tell between which names the hidden ones are."""
         if visible_set(caller, CATALOG):
             store = self._store()
             nodes = store.nodes.frozen()
@@ -146,7 +146,7 @@ class CatalogLists:
             name, coordinate = named
             return gossip_pb2.MemberCoordinate(name=name, coordinate=coordinate_to_proto(coordinate)) if sees_node(caller, name) else None
 
-        answer = catalog_pb2.ListNodeCoordinatesResponse(may_hide=caller.hides_any(Resource.NODE))
-        await page.fill(answer.coordinates, found, shown, time_slice)
-        answer.next = page.next
-        return answer
+        response = catalog_pb2.ListNodeCoordinatesResponse(may_hide=caller.hides_any(Resource.NODE))
+        await page.fill(response.coordinates, found, shown, time_slice)
+        response.next = page.next
+        return response

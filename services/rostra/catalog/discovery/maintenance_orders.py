@@ -49,7 +49,7 @@ class MaintenanceOrders:
             raise Conflict(f'the agent of node "{node}" changed nothing: {waiting.refusal}')
 
     def fetch(self, node: str) -> Sequence[MaintenanceOrder]:
-        """The orders for the node without a report. They are returned again, because an answer may be lost."""
+        """The orders for the node without a report. They are returned again, because a response may be lost."""
         key = fold(node)
         found = [each for each in self._open.values() if each.node == key and not each.reported.is_set()]
         for each in found:

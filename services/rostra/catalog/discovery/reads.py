@@ -26,7 +26,7 @@ R = TypeVar("R", bound=Changing)
 
 
 def last_change(state: CatalogState, topics: Iterable[Topic]) -> int:
-    """The log index at which an answer that depends on these topics last changed. At least 1, because 0 means "do not wait"."""
+    """The log index at which a response that depends on these topics last changed. At least 1, because 0 means "do not wait"."""
     return max(1, *(state.topics.of(topic) for topic in topics))
 
 

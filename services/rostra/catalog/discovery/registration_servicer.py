@@ -49,9 +49,9 @@ class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
         if request is None:
             return
         if self._datacenters.is_remote(request.header.datacenter):
-            async with aclosing(self._datacenters.forward_stream(_register, request.header.datacenter, request, requests)) as answers:
-                async for answer in answers:
-                    yield answer
+            async with aclosing(self._datacenters.forward_stream(_register, request.header.datacenter, request, requests)) as responses:
+                async for response in responses:
+                    yield response
             return
         if not request.HasField("registration"):
             raise BadRequest("the first message must have the registration", field="registration")

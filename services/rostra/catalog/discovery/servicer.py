@@ -110,13 +110,13 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         status, own = await self._gossip.get_status(), self.datacenters.own
         members = await self._wan_members()
         coordinates = await self._gossip.list_coordinates(WAN) if members else {}
-        answer = catalog_pb2.ListDatacentersResponse()
+        response = catalog_pb2.ListDatacentersResponse()
         for each in by_distance(own, f"{status.identity.name}.{own}", members, coordinates):
-            answer.datacenters.append(each.name)
-            answer.known.add(name=each.name, servers=each.servers)
+            response.datacenters.append(each.name)
+            response.known.add(name=each.name, servers=each.servers)
         for name, coordinate in coordinates.items():
-            answer.coordinates.add(name=name, coordinate=coordinate_to_proto(coordinate))
-        return answer
+            response.coordinates.add(name=name, coordinate=coordinate_to_proto(coordinate))
+        return response
 
     @in_any_datacenter(CatalogServiceStub)
     async def GetAutopilot(self, request: catalog_pb2.GetAutopilotRequest, context: Any) -> catalog_pb2.GetAutopilotResponse:
@@ -304,8 +304,8 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     async def _read(
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Callable[[], Sequence[Topic]]
     ) -> tuple[common_pb2.ReadMeta, Caller]:
-        """Waits until the state is fresh enough and, for a blocking query, has changed. Returns the freshness of the answer, and who the
-        request acts for. The method must read the state before its next await, so that the answer is not older than it says."""
+        """Waits until the state is fresh enough and, for a blocking query, has changed. Returns the freshness of the response, and who the
+        request acts for. The method must read the state before its next await, so that the response is not older than it says."""
         meta = await self._reads.wait_for_change(options, timeout_s(header), topics, lambda: queries.last_change(self._state, topics()))
         return meta, await self._access.caller()
 

@@ -24,7 +24,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import DatacenterHealth
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
-from rostra.common.role_clients.messages import IDLE_REPORT_S, BarrierAnswer, BarrierRequest, Pace
+from rostra.common.role_clients.messages import IDLE_REPORT_S, BarrierRequest, BarrierResponse, Pace
 from rostra.errors import FOR_CLIENTS, NoPath
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Demand, Reason, State
@@ -254,7 +254,7 @@ class DatacenterRoute:
             return report
         sent_at = self._clock()
         await stream.send(self._next_barrier())
-        while not isinstance(event := await stream.receive(), BarrierAnswer):
+        while not isinstance(event := await stream.receive(), BarrierResponse):
             report = event if isinstance(event, Contact) else report
         if event.error is not None:
             return replace(report, hindrance=str(event.error))
@@ -309,7 +309,7 @@ class DatacenterRoute:
             self._driver.heard(self._clock())
             if isinstance(event, Contact):
                 self._driver.reported(event, self._clock())
-            elif isinstance(event, BarrierAnswer):
+            elif isinstance(event, BarrierResponse):
                 answered.set()
                 if event.error is None:
                     self._unconfirmed_at = math.inf

@@ -30,7 +30,7 @@ from rostra.common.model.members import Member, MemberChange, MemberChangeKind, 
 from rostra.common.model.nearness import distances_from
 from rostra.common.model.servers import Datacenter, DatacenterHealth, is_server, server_address
 from rostra.common.role_clients.gossip import WAN, MemberEvent, Members
-from rostra.common.rpc.first_answer import first_answer
+from rostra.common.rpc.first_response import first_response
 from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, readable
 from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, Unavailable, UnknownOutcome
 from rostra.views.failover.connection import Connection
@@ -201,14 +201,14 @@ class DatacenterRouter:
         return await self._gossip.list_coordinates()
 
     async def forward(self, method: RemoteMethod, request: Any, datacenter: str, timeout_s: float | None, kind: CallKind) -> Any:
-        """Forwards a unary call to the chosen server of ``datacenter``, and returns its answer. Raises ``NoPath``."""
+        """Forwards a unary call to the chosen server of ``datacenter``, and returns its response. Raises ``NoPath``."""
         route = await self._route(datacenter)
         async with route.chosen() as (connection, channel):
             return await _follow(connection, kind, _call(route, method(channel), request, timeout_s))
 
     async def ask_soon(self, method: RemoteMethod, request: Any, datacenter: str, within_s: float) -> Any:
         """``forward`` for a read that has less time than a route needs to move: also asks further servers if the chosen one fails or
-        does not answer soon. Their answers count only if ``meta`` shows a leader. Two round trips are added to ``within_s``."""
+        does not answer soon. Their responses count only if ``meta`` shows a leader. Two round trips are added to ``within_s``."""
         route = await self._route(datacenter)
         try:
             return await self._ask_several(route, method, request, within_s)
@@ -227,19 +227,19 @@ class DatacenterRouter:
 
         async def ask_other(address: str) -> Any:
             with route.channel_to(address) as channel:
-                answer = await _call(route, method(channel), request, within_s)
-            if not answer.meta.known_leader:
+                response = await _call(route, method(channel), request, within_s)
+            if not response.meta.known_leader:
                 raise NoLeader
-            return answer
+            return response
 
         others = [each.address for each in route.candidates() if each.address != route.server]
         spares = [partial(ask_other, address) for address in self._rng.sample(others, min(SERVERS_ASKED - 1, len(others)))]
-        return await first_answer([ask_chosen, *spares], next_after_s=within_s / SERVERS_ASKED, within_s=within_s)
+        return await first_response([ask_chosen, *spares], next_after_s=within_s / SERVERS_ASKED, within_s=within_s)
 
     async def forward_stream(
         self, method: RemoteMethod, datacenter: str, first: Any, more: Any = None, kind: CallKind = CallKind.REPEATABLE
     ) -> AsyncGenerator[Any, None]:
-        """Forwards ``first``, or a stream of ``first`` and then ``more``, to the chosen server of ``datacenter``, and yields its answers.
+        """Forwards ``first``, or a stream of ``first`` and then ``more``, to the chosen server of ``datacenter``, and yields its responses.
         Raises ``NoPath``."""
         route = await self._route(datacenter)
         first = route.translate_request(first)
@@ -250,8 +250,8 @@ class DatacenterRouter:
                     if more is not None:
                         await _follow(connection, kind, call.write(first))
                         stream_tasks.start(write_all(route.noting_use(more), call), f"catalog: requests to {datacenter}")
-                    while (answer := await _follow(connection, kind, call.read())) is not aio.EOF:
-                        yield route.translate_response(readable(answer))
+                    while (response := await _follow(connection, kind, call.read())) is not aio.EOF:
+                        yield route.translate_response(readable(response))
             except aio.AioRpcError as error:
                 raise error_from_rpc(error) from None
             finally:
@@ -318,20 +318,20 @@ class DatacenterRouter:
                 route.take(others[name].servers if route.is_kept else ())
 
 
-async def _follow(connection: Connection, kind: CallKind, answer: Awaitable[T]) -> T:
-    """Returns the answer, unless the route leaves the server first."""
+async def _follow(connection: Connection, kind: CallKind, response: Awaitable[T]) -> T:
+    """Returns the response, unless the route leaves the server first."""
     match kind:
         case CallKind.REPEATABLE:
-            return await connection.follow(answer, Reason.ENDED)
+            return await connection.follow(response, Reason.ENDED)
         case CallKind.WRITE:
             try:  # a server that stops has ended the route's stream, and still answers its open requests
-                return await connection.follow(answer, Reason.LATE)
+                return await connection.follow(response, Reason.LATE)
             except Unavailable as error:
                 if type(error) is not Unavailable:  # the more exact errors say what was done
                     raise
                 raise UnknownOutcome(f"the request was forwarded, but {error}; it may or may not have been applied") from None
         case CallKind.BACKUP:
-            return await answer
+            return await response
 
 
 async def _call(route: DatacenterRoute, call: Callable[..., Any], request: Any, timeout_s: float | None) -> Any:

@@ -14,7 +14,7 @@ from rostra.catalog.driver.node_operations import with_nodes_by_name
 from rostra.catalog.federation.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.kv.versions import fill_page, prefix_message
 from rostra.catalog.selection.large import LargeReads
-from rostra.catalog.selection.small import MAX_ANSWER_BYTES, SmallReads
+from rostra.catalog.selection.small import MAX_RESPONSE_BYTES, SmallReads
 from rostra.catalog.serving.key_reads import get_key, is_read_only, read_transaction, read_transaction_in_parts
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
@@ -29,8 +29,8 @@ from rostra.common.loop.time_slices import TimeSlice, begin_request
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place, Relation
-from rostra.common.model.key_answers import FoundKey, KeyPrefix
 from rostra.common.model.key_history import DEFAULT_KEEP, HistoryChange
+from rostra.common.model.key_responses import FoundKey, KeyPrefix
 from rostra.common.model.key_rules import MAX_OPERATIONS
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name
 from rostra.common.model.packed_instances import LAYOUT, pack_page
@@ -71,35 +71,35 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         wanted: list[bytes | KeyPrefix] = [*request.keys[:]]
         wanted += [KeyPrefix(each.prefix, each.names_only, each.separator) for each in request.prefixes]
         found = await self._small_reads.find(wanted, request.tokens[:], consistency, timeout_s(request.header))
-        answer, newest = keys_pb2.GetKeysResponse(by_own_tokens=True), 0
+        response, newest = keys_pb2.GetKeysResponse(by_own_tokens=True), 0
         for each in found.keys:
             if each is None:
-                answer.results.add(ask_alone=True)
+                response.results.add(ask_alone=True)
             else:
-                _fill_result(answer.results.add(), each)
+                _fill_result(response.results.add(), each)
                 newest = max(newest, each.index)
-        answer.meta.CopyFrom(self._reads.meta(newest, consistency, found.contact))
-        return answer
+        response.meta.CopyFrom(self._reads.meta(newest, consistency, found.contact))
+        return response
 
     async def _get_for_caller(self, request: keys_pb2.GetKeysRequest, consistency: Consistency) -> keys_pb2.GetKeysResponse:
         await self._reads.wait(consistency, timeout_s(request.header))
         caller = await self._access.caller()
         if len(request.keys) == 1:  # its refusal is an error of the call
             caller.require(Resource.KEY, Level.READ, rule_name(request.keys[0]))
-        answer = keys_pb2.GetKeysResponse()
-        results, size, newest = answer.results, 0, 0
+        response = keys_pb2.GetKeysResponse()
+        results, size, newest = response.results, 0, 0
         for key in request.keys:
             if not sees_key(caller, key):
                 results.add(refusal=caller.refusal(Resource.KEY, Level.READ, rule_name(key)))
                 continue
             found = get_key(self._state, key)
             size += 0 if found.record is None else len(key) + len(found.record.value)
-            if size > MAX_ANSWER_BYTES and results:
+            if size > MAX_RESPONSE_BYTES and results:
                 break
             _fill_result(results.add(), found)
             newest = max(newest, found.index)
-        answer.meta.CopyFrom(self._reads.meta(newest, consistency, self._reads.contact_after_wait(consistency)))
-        return answer
+        response.meta.CopyFrom(self._reads.meta(newest, consistency, self._reads.contact_after_wait(consistency)))
+        return response
 
     @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def ListKeyValues(self, request: keys_pb2.ListKeyValuesRequest, context: Any) -> AsyncIterator[keys_pb2.ListKeyValuesResponse]:
@@ -209,12 +209,12 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
             caller.require(Resource.KEY, Level.READ, rule_name(request.key))
         else:
             raise BadRequest("Missing key name", field="key")
-        answer = keys_pb2.ListKeyVersionsResponse(meta=self._reads.meta(self._state.applied_index, consistency))
-        answer.meta.may_hide = request.with_prefix and may_hide_keys(caller, request.key)
-        for _ in fill_page(answer, request, self._state, partial(sees_key, caller)):
+        response = keys_pb2.ListKeyVersionsResponse(meta=self._reads.meta(self._state.applied_index, consistency))
+        response.meta.may_hide = request.with_prefix and may_hide_keys(caller, request.key)
+        for _ in fill_page(response, request, self._state, partial(sees_key, caller)):
             if time_slice.is_over():
                 await time_slice.next()
-        return answer
+        return response
 
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def ListHistoryPrefixes(self, request: keys_pb2.ListHistoryPrefixesRequest, context: Any) -> keys_pb2.ListHistoryPrefixesResponse:

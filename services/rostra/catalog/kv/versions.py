@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 
 from rostra.catalog.core.key_commands import shown
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.selection.small import MAX_ANSWER_BYTES
+from rostra.catalog.selection.small import MAX_RESPONSE_BYTES
 from rostra.catalog.store.sorted_records import end_of_prefix
 from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, Stamp, key_at, number_at, place_of
 from rostra.common.model.keys import KeyValue
@@ -35,9 +35,9 @@ def prefix_message(prefix: HistoryPrefix) -> keys_pb2.HistoryPrefix:
 
 
 def fill_page(
-    answer: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, state: CatalogState, sees: Callable[[bytes], bool]
+    response: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, state: CatalogState, sees: Callable[[bytes], bool]
 ) -> Iterator[None]:
-    """Yields after each key. The answer shows the state at the first step. Raises ``BadRequest`` and ``Conflict``."""
+    """Yields after each key. The response shows the state at the first step. Raises ``BadRequest`` and ``Conflict``."""
     prefix, is_past = state.store.history.covering(request.key), request.WhichOneof("only") in ("at_index", "at_ns")
     if request.at_index > state.applied_index:
         raise BadRequest(f"at is after the last index, {state.applied_index}", field="at")
@@ -45,8 +45,8 @@ def fill_page(
         if is_past:
             raise Conflict(f'history is not enabled for "{shown(request.key)}"')
         return
-    answer.prefix.CopyFrom(prefix_message(prefix))
-    _limit(answer, request, request.key, prefix.complete_from, prefix.complete_from_ns)
+    response.prefix.CopyFrom(prefix_message(prefix))
+    _limit(response, request, request.key, prefix.complete_from, prefix.complete_from_ns)
     try:
         sent = bytes.fromhex(request.page)
     except ValueError:
@@ -57,27 +57,29 @@ def fill_page(
         if not sees(key):
             continue
         if changes and changes[0].is_first and (index := number_at(changes[0].key) - prefix.base) > prefix.complete_from:
-            _limit(answer, request, key, index, changes[0].made.time_ns)
+            _limit(response, request, key, index, changes[0].made.time_ns)
         for number, made, record in _chosen(_versions(changes, present), request, prefix):
             if sent and key == first and number >= number_at(sent):
                 continue
             value = b"" if record is None or request.without_values else record.value
             size += len(key) + len(value) + len(made.author_account)
-            if len(answer.versions) >= min(request.limit or MAX_VERSIONS, MAX_VERSIONS) or (answer.versions and size > MAX_ANSWER_BYTES):
+            if len(response.versions) >= min(request.limit or MAX_VERSIONS, MAX_VERSIONS) or (
+                response.versions and size > MAX_RESPONSE_BYTES
+            ):
                 return
             is_restored = bool(changes) and (number or number_at(changes[0].key)) <= prefix.base
-            version = answer.versions.add(key=key, value=value, deleted=record is None, restored=is_restored, **asdict(made))
+            version = response.versions.add(key=key, value=value, deleted=record is None, restored=is_restored, **asdict(made))
             if record is not None:
                 version.size, version.flags = len(record.value), record.flags
-            answer.next = place_of(key, number).hex()
-    answer.next = ""
+            response.next = place_of(key, number).hex()
+    response.next = ""
 
 
-def _limit(answer: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, key: bytes, index: int, ns: int) -> None:
+def _limit(response: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, key: bytes, index: int, ns: int) -> None:
     """Notes that versions of the key before this index and time may be missing. Raises ``Conflict`` if the request needs them."""
     if (request.HasField("at_index") and request.at_index < index) or (request.HasField("at_ns") and request.at_ns < ns):
         raise Conflict(f'the history of "{shown(key)}" is complete only from index {index} on')
-    answer.complete_from, answer.complete_from_ns = max(answer.complete_from, index), max(answer.complete_from_ns, ns)
+    response.complete_from, response.complete_from_ns = max(response.complete_from, index), max(response.complete_from_ns, ns)
 
 
 def _keys(

@@ -56,51 +56,53 @@ class QueryExecution:
         page = NamedPage(request, f"query/{fold(query.service.service)}", parts=3)
         if request.paged and (request.limit or request.near):
             raise BadRequest('pages are in order of name, so "paged" cannot be set with "limit" or "near"', field="paged")
-        answer = queries_pb2.ExecuteQueryResponse(service=query.service.service, dns_ttl=query.dns_ttl, datacenter=self._datacenters.own)
+        response = queries_pb2.ExecuteQueryResponse(service=query.service.service, dns_ttl=query.dns_ttl, datacenter=self._datacenters.own)
         with acting_for(query.token or TOKEN.get()):
             if not request.paged:
-                await self._find(query, request, answer)
+                await self._find(query, request, response)
             elif request.after and self._datacenters.is_remote(page.after[0]):
-                await self._continue_in(page.after[0], query, request, answer)
+                await self._continue_in(page.after[0], query, request, response)
             else:
-                await self._find_page(page, query, request, answer)
-            if not answer.instances and not request.after and query.service.failover != QueryFailover():
-                await self._fail_over(query, request, answer)
-        return answer
+                await self._find_page(page, query, request, response)
+            if not response.instances and not request.after and query.service.failover != QueryFailover():
+                await self._fail_over(query, request, response)
+        return response
 
-    async def _find(self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse) -> None:
+    async def _find(
+        self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
+    ) -> None:
         """Adds the instances in this datacenter."""
         caller, store = await self._access.caller(), self._driver.state.store
-        answer.meta.may_hide = may_hide_instances(caller, service=query.service.service)
+        response.meta.may_hide = may_hide_instances(caller, service=query.service.service)
         start = origin(store, request.near or query.service.near, request.agent, request.client)
         found: Iterable[ServiceInstance] = await self._selected(query, caller, store, 0 if start else request.limit)
         if start:
             found = await sorted_in_slices(found, by_distance(start, await self._coordinates(store, start, found)))
-            answer.sorted = True
+            response.sorted = True
         convert = partial(instance_message, without_outputs=request.without_check_outputs)
         page = Page(paged=False, advice='set "limit", "without_check_outputs" or "paged"')
-        await page.fill(answer.instances, (("", each) for each in islice(found, min(request.limit, sys.maxsize) or None)), convert)
+        await page.fill(response.instances, (("", each) for each in islice(found, min(request.limit, sys.maxsize) or None)), convert)
         async for _ in in_slices(found if start else ()):
             pass  # frees the instances behind the limit one by one: 100,000 at once take 0.15 s
 
     async def _find_page(
-        self, page: NamedPage, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse
+        self, page: NamedPage, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
         """Adds a page of the instances in this datacenter. Its keys begin with the datacenter."""
         caller, (_, node, service_id) = await self._access.caller(), page.after
-        answer.meta.may_hide = may_hide_instances(caller, service=query.service.service)
+        response.meta.may_hide = may_hide_instances(caller, service=query.service.service)
         found = Entries(lambda: self._driver.state.store, page).live_instances(fold(query.service.service), (node, service_id))
         entries = (((self._datacenters.own, *key), each if _is_found(query, caller, each) else None) for key, each in found)
-        await page.fill(answer.instances, entries, partial(instance_message, without_outputs=request.without_check_outputs))
-        answer.next = page.next
+        await page.fill(response.instances, entries, partial(instance_message, without_outputs=request.without_check_outputs))
+        response.next = page.next
 
     async def _continue_in(
-        self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse
+        self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
         """Adds a further page from another datacenter. The caller names it, so it must be one to which the query's token may go."""
         if datacenter not in await self._others(query.service.failover):
             raise BadRequest("after names a datacenter that the query does not use now: restart from the first page", field="after")
-        await self._ask(datacenter, query, request, answer)
+        await self._ask(datacenter, query, request, response)
 
     async def _selected(self, query: PreparedQuery, caller: Caller, store: Store, limit: int) -> list[ServiceInstance]:
         """The selected instances in random order. ``limit``: most of them; 0: all."""
@@ -131,7 +133,7 @@ class QueryExecution:
             return known
 
     async def _fail_over(
-        self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse
+        self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
         """Asks the other datacenters in turn until one has instances. An unreachable one counts as one without any, as in Consul. Any
         other failure is raised if no instance is found. Stops when the time of the request is not enough for another datacenter."""
@@ -139,21 +141,21 @@ class QueryExecution:
         clock = asyncio.get_running_loop().time
         end = clock() + (request.header.timeout_ms / 1000 or call_limit_s(HOLD_S)) - DATACENTER_S
         for datacenter in await self._others(query.service.failover):
-            if answer.instances or clock() > end:
+            if response.instances or clock() > end:
                 break
             try:
-                await self._ask(datacenter, query, request, answer)
+                await self._ask(datacenter, query, request, response)
             except RostraError as error:
                 if not isinstance(error, Unavailable | Timeout) or self._datacenters.is_refused(datacenter):
                     refusal = refusal or error
-        if refusal is not None and not answer.instances:
+        if refusal is not None and not response.instances:
             raise refusal
 
     async def _ask(
-        self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse
+        self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
         """Adds the instances of another datacenter."""
-        answer.failovers += 1
+        response.failovers += 1
         there = queries_pb2.ExecuteQueryRequest(
             header=request_header(datacenter, DATACENTER_S),
             options=request.options,
@@ -166,9 +168,9 @@ class QueryExecution:
             after=request.after,
         )
         found = await self._datacenters.ask_soon(_execute, there, datacenter, DATACENTER_S)
-        answer.datacenter, answer.sorted, answer.next = found.datacenter, found.sorted, found.next
-        answer.meta.may_hide |= found.meta.may_hide
-        answer.instances.extend(found.instances)
+        response.datacenter, response.sorted, response.next = found.datacenter, found.sorted, found.next
+        response.meta.may_hide |= found.meta.may_hide
+        response.instances.extend(found.instances)
 
     async def _others(self, failover: QueryFailover) -> Sequence[str]:
         """The datacenters to ask, in order: the nearest, then those in the list. Unknown ones are left out. A link is used only if the

@@ -32,7 +32,7 @@ from rostra.errors import BadRequest, NotFound
 from rostra.v1 import queries_pb2, queries_pb2_grpc
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
-ANSWER_INDEX = 1
+RESPONSE_INDEX = 1
 """The index of an executed query, as in Consul. It never grows, so nobody can wait for a change."""
 
 
@@ -71,22 +71,22 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
             return max(1, self._state.topics.of(QUERIES_TOPIC))
 
         meta = await self._reads.wait_for_change(request.options, timeout_s(request.header), lambda: (QUERIES_TOPIC,), index)
-        caller, answer = await self._access.caller(), queries_pb2.ListQueriesResponse(meta=meta)
+        caller, response = await self._access.caller(), queries_pb2.ListQueriesResponse(meta=meta)
         if request.id:
             if (query := self._state.store.queries.get(fold(request.id))) is not None:
                 _require_read(query, caller)
-                answer.queries.append(query_to_proto(_shown(query, caller)))
-            return answer
+                response.queries.append(query_to_proto(_shown(query, caller)))
+            return response
 
         def listed(query: PreparedQuery) -> queries_pb2.PreparedQuery | None:
             return query_to_proto(_shown(query, caller)) if _is_listed(query, caller) else None
 
-        answer.meta.may_hide = caller.hides_any(Resource.QUERY) and not _manages(caller)
+        response.meta.may_hide = caller.hides_any(Resource.QUERY) and not _manages(caller)
         page = NamedPage(request, "queries", max_bytes=RAISED_BYTES)
         found = Entries(lambda: self._state.store, page).of_table(lambda store: store.queries)
-        await page.fill(answer.queries, found, listed, await begin_request())
-        answer.next = page.next
-        return answer
+        await page.fill(response.queries, found, listed, await begin_request())
+        response.next = page.next
+        return response
 
     @in_any_datacenter(QueryServiceStub)
     async def ExecuteQuery(self, request: queries_pb2.ExecuteQueryRequest, context: Any) -> queries_pb2.ExecuteQueryResponse:
@@ -96,11 +96,11 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         query = query_from_proto(request.forwarded) if is_forwarded else self._select(request.query)
         if LINK.get() is not None:  # a link has only its own policies, and reaches no third cluster
             query = replace(query, token="", service=replace(query.service, failover=QueryFailover()))
-        answer = await self._execution.run(query, request)
+        response = await self._execution.run(query, request)
         if not is_forwarded and not request.after:
-            metrics.QUERIES_EXECUTED.labels(("elsewhere" if answer.failovers else "here") if answer.instances else "nowhere").inc()
-        answer.meta.CopyFrom(self._reads.meta(ANSWER_INDEX, consistency, may_hide=answer.meta.may_hide))
-        return answer
+            metrics.QUERIES_EXECUTED.labels(("elsewhere" if response.failovers else "here") if response.instances else "nowhere").inc()
+        response.meta.CopyFrom(self._reads.meta(RESPONSE_INDEX, consistency, may_hide=response.meta.may_hide))
+        return response
 
     @in_any_datacenter(QueryServiceStub)
     async def ExplainQuery(self, request: queries_pb2.ExplainQueryRequest, context: Any) -> queries_pb2.ExplainQueryResponse:
@@ -109,7 +109,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         caller, query = await self._access.caller(), self._select(request.query)
         _require_read(query, caller)
         return queries_pb2.ExplainQueryResponse(
-            query=query_to_proto(_shown(query, caller)), meta=self._reads.meta(ANSWER_INDEX, consistency)
+            query=query_to_proto(_shown(query, caller)), meta=self._reads.meta(RESPONSE_INDEX, consistency)
         )
 
     def _select(self, name_or_id: str) -> PreparedQuery:

@@ -20,7 +20,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import schemas_of
 from rostra.common.loop.time_slices import TimeSlice, begin_request, in_slices
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.key_answers import KeyPrefix, ListedKeys
+from rostra.common.model.key_responses import KeyPrefix, ListedKeys
 from rostra.common.model.keys import KeyValue, rule_name, rule_prefix
 from rostra.common.model.selections import ListedTopic, Page, Selection
 from rostra.common.model.topics import Topic

@@ -17,19 +17,19 @@ from rostra.catalog.store.visibility import CATALOG, sees_key, shows, visible_se
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix
+from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.keys import rule_prefix
 from rostra.common.model.small_reads import Found, FoundEntries, Wanted
 from rostra.common.model.topics import Topic, TopicKind
 
-MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
+MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of values in one answer, unless it has only one. So a client that takes only 4 MiB gets all values that it can take."""
 MAX_SHARED_BYTES: Final = 64 * 1024
 """A larger value or list would hold up the other clients."""
 MAX_LISTED: Final = 64
 """Most keys of a short list, and most entries of a small service or node."""
 MAX_LOOKED_AT: Final = 512
-"""An answer ends when its lists have looked at so many keys, which takes about a millisecond."""
+"""A response ends when its lists have looked at so many keys, which takes about a millisecond."""
 LIST_AS_KEYS: Final = 8
 """Finding a list takes as long as looking at so many keys."""
 
@@ -60,7 +60,7 @@ class SmallReads:
         for each, caller in zip(wanted, map(self._access.caller_now, tokens), strict=True):
             found = None if caller is None else self._keys(each, caller)
             total += 0 if found is None else _size(found)
-            if total > MAX_ANSWER_BYTES:
+            if total > MAX_RESPONSE_BYTES:
                 break
             results.append(found)
             if isinstance(each, KeyPrefix):
@@ -90,7 +90,7 @@ class SmallReads:
         return found if found is not None and _size(found) <= MAX_SHARED_BYTES else None
 
     def _lists_all(self, caller: Caller, prefix: bytes) -> bool:
-        """Only the rules decide. Otherwise the answer that a list is long would tell of hidden keys."""
+        """Only the rules decide. Otherwise the response that a list is long would tell of hidden keys."""
         level = Level.LIST if self._access.key_list_policy else Level.READ
         return caller.permissions[Resource.KEY].allows_all(rule_prefix(prefix), level)
 

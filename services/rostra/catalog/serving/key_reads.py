@@ -1,4 +1,4 @@
-"""Reads of keys and sessions. Each answer is of one moment, even if it is sent in parts while the state changes."""
+"""Reads of keys and sessions. Each response is of one moment, even if it is sent in parts while the state changes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rostra.catalog.core.transactions import Record, run
 from rostra.catalog.store.key_names import cut_names
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.sorted_records import end_of_prefix
-from rostra.common.model.key_answers import FoundKey, KeyPrefix
+from rostra.common.model.key_responses import FoundKey, KeyPrefix
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, OperationError, Transaction, TransactionResult
 
 PART_KEYS: Final = 256

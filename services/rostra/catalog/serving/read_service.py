@@ -1,4 +1,4 @@
-"""What the reads of all servicers share: wait until the state is fresh and has changed, and say how fresh the answer is."""
+"""What the reads of all servicers share: wait until the state is fresh and has changed, and say how fresh the response is."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class FreshReads:
         index: Callable[[], int],
     ) -> common_pb2.ReadMeta:
         """``wait``, and for a blocking query until ``index`` is above that of the caller. A change of ``index`` always touches one of
-        ``topics``. Returns the freshness of the answer."""
+        ``topics``. Returns the freshness of the response."""
         consistency = consistency_from_proto(options.consistency)
         await self.wait(consistency, timeout_s)
         if options.wait_index:
@@ -115,11 +115,11 @@ class FreshReads:
             await self.wait(consistency, timeout_s)
 
     def contact_after_wait(self, consistency: Consistency) -> Contact:
-        """How fresh an answer is that is read right after ``wait``. Unless it is stale, the leader has just confirmed it."""
+        """How fresh a response is that is read right after ``wait``. Unless it is stale, the leader has just confirmed it."""
         return self._contact() if consistency is Consistency.STALE else CONFIRMED
 
     def meta(self, index: int, consistency: Consistency, contact: Contact | None = None, *, may_hide: bool = False) -> common_pb2.ReadMeta:
-        """Describes an answer that was read just now, and last changed at ``index``. ``contact``: by default that of this moment."""
+        """Describes a response that was read just now, and last changed at ``index``. ``contact``: by default that of this moment."""
         contact = contact or self._contact()
         return common_pb2.ReadMeta(
             index=index,

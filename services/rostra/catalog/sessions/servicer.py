@@ -124,20 +124,20 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             is_listed = node in ("", fold(session.node)) and sees_session(caller, session, self._state.store)
             return session_to_proto(session) if is_listed else None
 
-        answer = sessions_pb2.ListSessionsResponse(meta=meta)
-        await page.fill(answer.sessions, found, shown, await begin_request())
-        answer.meta.may_hide = not (key and answer.sessions) and may_hide(caller, Resource.SESSION, request.node)
-        answer.next = page.next
-        return answer
+        response = sessions_pb2.ListSessionsResponse(meta=meta)
+        await page.fill(response.sessions, found, shown, await begin_request())
+        response.meta.may_hide = not (key and response.sessions) and may_hide(caller, Resource.SESSION, request.node)
+        response.next = page.next
+        return response
 
     async def Elect(self, requests: AsyncIterator[sessions_pb2.ElectRequest], context: Any) -> AsyncIterator[sessions_pb2.ElectResponse]:
         first = await anext(aiter(requests), None)
         if first is None:
             return
         if self.datacenters.is_remote(first.header.datacenter):
-            async with aclosing(self.datacenters.forward_stream(_elect, first.header.datacenter, first, requests)) as answers:
-                async for answer in answers:
-                    yield answer
+            async with aclosing(self.datacenters.forward_stream(_elect, first.header.datacenter, first, requests)) as responses:
+                async for response in responses:
+                    yield response
             return
         if not first.key:
             raise BadRequest("Missing key name", field="key")

@@ -8,7 +8,7 @@
 ``watcher``         the state of one Watch stream
 ``watch_stream``    what one Watch stream sends, and in which order
 ``results``         the results of the writes on one stream
-``backlog``         stops reading a stream whose answers or requests wait
+``backlog``         stops reading a stream whose responses or requests wait
 ``reports``         when each Watch stream is told how fresh the server is
 ``key_line``        lets barriers and discovery pass thousands of subscriptions of keys
 ``questions``       one service or node for a single read, without a subscription

@@ -7,14 +7,14 @@ from typing import Any, Final
 
 MAX_BYTES: Final = 8 * 1024 * 1024
 """A stream with a larger backlog is not read. Flow control then stops the caller."""
-ANSWER_BYTES: Final = 1024
-"""What an answer takes that waits to be sent, without the texts in it."""
+RESPONSE_BYTES: Final = 1024
+"""What a response takes that waits to be sent, without the texts in it."""
 TASK_BYTES: Final = 4096
 """What a task takes, without its request."""
 
 
 class Backlog:
-    """Counts the answers that the sender has not taken yet, and the requests that wait in a task."""
+    """Counts the responses that the sender has not taken yet, and the requests that wait in a task."""
 
     def __init__(self) -> None:
         self.size = 0
@@ -31,13 +31,13 @@ class Backlog:
             self._shrunk.clear()
             await self._shrunk.wait()
 
-    def add_answer(self, size: int) -> None:
-        """Counts an answer with texts of this size, until ``sent`` is called."""
-        self._unsent += ANSWER_BYTES + size
-        self.size += ANSWER_BYTES + size
+    def add_response(self, size: int) -> None:
+        """Counts a response with texts of this size, until ``sent`` is called."""
+        self._unsent += RESPONSE_BYTES + size
+        self.size += RESPONSE_BYTES + size
 
     def sent(self) -> None:
-        """Called when the sender takes the answers."""
+        """Called when the sender takes the responses."""
         if self._unsent:
             self._free(self._unsent)
             self._unsent = 0

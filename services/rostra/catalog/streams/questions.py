@@ -7,7 +7,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.topic_types import exists, normalized
 from rostra.catalog.store.visibility import limited
 from rostra.catalog.streams.watch_stream import SendPart, SendResumed
-from rostra.catalog.topics.kept_answers import Keeper
+from rostra.catalog.topics.kept_responses import Keeper
 from rostra.catalog.topics.publisher import MAX_PART_BYTES, EncodedPart
 from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.access.caller import Caller
@@ -21,7 +21,7 @@ from rostra.views.view import name_bytes
 
 
 class SendPacked(SendPart, frozen=True):
-    """The answer about a service, with its entries as ``pack`` returns them."""
+    """The response about a service, with its entries as ``pack`` returns them."""
 
 
 class Questions:
@@ -53,7 +53,7 @@ class Questions:
     def answer(
         self, request: catalog_stream_pb2.Subscribe, topic: Topic, caller: Caller, *, resumes: bool, may_pack: bool, is_fresh: bool
     ) -> SendPart | SendResumed | None:
-        """Returns the answer to ``Subscribe.once``; None if the topic has to be subscribed."""
+        """Returns the response to ``Subscribe.once``; None if the topic has to be subscribed."""
         if topic.kind not in NAMED:
             return None
         topic = normalized(topic)
@@ -76,7 +76,7 @@ class Questions:
         return SendPart(request.subscription, part, content.visible_set, once=True, fresh=is_fresh)
 
     def remember(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
-        """Remembers an answer that was just given. A name that does not exist takes no room, because an empty answer never serves."""
+        """Remembers a response that was just given. A name that does not exist takes no room, because an empty response never serves."""
         topic = normalized(topic)
         if name_bytes(topic):
             keeper.tell(KeptNotice(mark))

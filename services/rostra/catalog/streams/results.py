@@ -92,7 +92,7 @@ class StreamResults:
         self._under_way.pop(write, None)  # a cancelled task may end its write after ``leave``
         write.release()
         self._results.append(result)
-        self.backlog.add_answer(text_bytes)
+        self.backlog.add_response(text_bytes)
         self._changed.set()
         self._has_room.set()
 

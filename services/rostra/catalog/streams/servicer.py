@@ -15,7 +15,7 @@ from rostra.catalog import metrics
 from rostra.catalog.admission.heartbeats import Heartbeats
 from rostra.catalog.federation.datacenters import RemoteMethod
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.streams.backlog import ANSWER_BYTES
+from rostra.catalog.streams.backlog import RESPONSE_BYTES
 from rostra.catalog.streams.key_line import KeyLine
 from rostra.catalog.streams.member_claims import check_members
 from rostra.catalog.streams.messages import (
@@ -58,10 +58,10 @@ from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
 MAX_BARRIERS: Final = 64
 """Most pending barriers of one stream. A further one is answered with ``Busy``."""
-MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
-"""Most bytes of answers to questions that wait on one stream. Further questions become subscriptions, which wait without a copy."""
+MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
+"""Most bytes of responses to questions that wait on one stream. Further questions become subscriptions, which wait without a copy."""
 MAX_WAITING_BYTES: Final = 2 * 1024 * 1024
-"""Most memory of the questions of one stream that wait for a fresh state. Further ones get a stale answer."""
+"""Most memory of the questions of one stream that wait for a fresh state. Further ones get a stale response."""
 WAKES_IN_A_TURN: Final = 16
 """Streams whose senders are woken in one turn. One change may concern thousands, and Raft shares the loop and gRPC's queue with them."""
 CONFIRM_S: Final = 0.8
@@ -143,10 +143,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     async def Write(self, request_iterator: Any, context: Any) -> AsyncIterator[catalog_stream_pb2.WriteResponse]:
         opening = await first_message(request_iterator)
         if self._datacenters.is_remote(opening.hello.datacenter):
-            answers = self._elsewhere(lambda channel: CatalogStreamServiceStub(channel).Write, opening, request_iterator)
-            async with aclosing(answers):
-                async for answer in answers:
-                    yield answer
+            responses = self._elsewhere(lambda channel: CatalogStreamServiceStub(channel).Write, opening, request_iterator)
+            async with aclosing(responses):
+                async for reply in responses:
+                    yield reply
             return
         check_hello(opening.hello, self._driver.cluster_id)
         yield catalog_stream_pb2.WriteResponse(hello=self._hello())
@@ -166,10 +166,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     async def Watch(self, request_iterator: Any, context: Any) -> AsyncIterator[catalog_stream_pb2.WatchResponse]:
         opening = await first_message(request_iterator)
         if self._datacenters.is_remote(opening.hello.datacenter):
-            answers = self._elsewhere(lambda channel: CatalogStreamServiceStub(channel).Watch, opening, request_iterator)
-            async with aclosing(answers):
-                async for answer in answers:
-                    yield answer
+            responses = self._elsewhere(lambda channel: CatalogStreamServiceStub(channel).Watch, opening, request_iterator)
+            async with aclosing(responses):
+                async for response in responses:
+                    yield response
             return
         if opening.may_wait:
             await self.pending_streams.enter()
@@ -325,7 +325,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     case _:
                         pass  # content of a newer version
                 self._wakes.hurry(watch.changed.set)
-                watch.backlog.add_answer(request.ByteSize())  # a refusal may keep all of its request
+                watch.backlog.add_response(request.ByteSize())  # a refusal may keep all of its request
                 if watch.backlog.is_full:
                     watch.changed.set()
                     await watch.backlog.room()
@@ -361,7 +361,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.gathered[consistency] = []
             stream_tasks.start(self._answer_gathered(watch, consistency, stream_tasks), "catalog: fresh questions")
         watch.gathered[consistency].append(apart(request))
-        watch.waiting_bytes += ANSWER_BYTES + request.ByteSize()
+        watch.waiting_bytes += RESPONSE_BYTES + request.ByteSize()
         watch.coming.add(request.subscription)
 
     async def _answer_gathered(self, watch: Watcher, consistency: Consistency, stream_tasks: StreamTasks) -> None:
@@ -372,7 +372,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             is_fresh = True
             self._note_fresh()
         async for request in in_slices(requests):
-            watch.waiting_bytes -= ANSWER_BYTES + request.ByteSize()
+            watch.waiting_bytes -= RESPONSE_BYTES + request.ByteSize()
             if request.subscription in watch.coming:
                 watch.coming.discard(request.subscription)
                 self._subscribe(watch, request, stream_tasks, is_fresh=is_fresh)
@@ -410,7 +410,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             if topic != token_topic(digest(secret)):
                 watch.refuse(request.subscription, error)
                 return
-            caller = None  # the answer is that the token may do nothing
+            caller = None  # the response is that the token may do nothing
         except RostraError as error:
             watch.refuse(request.subscription, error)
             return
@@ -429,12 +429,12 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         is_fresh: bool = False,
     ) -> None:
         resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
-        if request.once and caller is not None and watch.session.answer_bytes < MAX_ANSWER_BYTES:
-            answer = self.questions.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
-            if answer is not None:
-                watch.session.answer(answer)
+        if request.once and caller is not None and watch.session.response_bytes < MAX_RESPONSE_BYTES:
+            response = self.questions.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
+            if response is not None:
+                watch.session.answer(response)
                 if request.mark:
-                    index = answer.part.index if isinstance(answer, SendPart) else request.resume_index
+                    index = response.part.index if isinstance(response, SendPart) else request.resume_index
                     self.questions.remember(watch.keeper, request.mark, topic, max(index, request.resume_index if resumes else 0))
                 return
         publisher: Feed

@@ -2,8 +2,8 @@
 
 Watchers rely on the order: a barrier is answered after the deltas of every live topic up to its index. For this, each turn first notes the
 barriers that are reached, then takes all deltas, then answers the noted barriers. This does not cover a topic whose snapshot is in
-progress. A live topic that is too far behind for deltas gets a new snapshot. Its first part comes before the answers, so that the watcher
-knows that the topic is not live. Watchers that do not ask for ``prompt_barriers`` get the answers after the last part.
+progress. A live topic that is too far behind for deltas gets a new snapshot. Its first part comes before the responses, so that the watcher
+knows that the topic is not live. Watchers that do not ask for ``prompt_barriers`` get the responses after the last part.
 
 Each turn has only a few parts of snapshots, and the snapshots take turns. Those of keys and sessions have a line of their own. So neither a
 large snapshot nor thousands of small ones delay deltas, barriers or discovery.
@@ -147,10 +147,10 @@ class WatchState:
         self._recovering: dict[int, None] = {}
         """Topics that need a snapshot, and that barriers cannot pass yet."""
         self._examples: dict[Publisher, int] = {}
-        self._answers: list[Send] = []
+        self._responses: list[Send] = []
         self._reached: list[SendReached] = []
-        self.answer_bytes = 0
-        """Size of the answers that wait for the next turn."""
+        self.response_bytes = 0
+        """Size of the responses that wait for the next turn."""
         self._progress = 0
         self._contact: Contact | None = None
         self.sent = 0
@@ -159,7 +159,7 @@ class WatchState:
     @property
     def is_quiet(self) -> bool:
         """Whether nothing is left to send for live topics. A watcher that has received everything from ``turn`` is then up to date."""
-        return not (self._dirty or self._answers or self._reached or self._progress or self._recovering or self._catalog.waiting)
+        return not (self._dirty or self._responses or self._reached or self._progress or self._recovering or self._catalog.waiting)
 
     def __len__(self) -> int:
         return len(self._subscriptions)
@@ -184,7 +184,7 @@ class WatchState:
         if not self._resume(number, subscription, resume_index):
             subscription.resume_index = resume_index if feed.origin.is_loading else None
             if feed.origin.is_loading and resume_index is None and self._prompt_barriers:
-                self._answers.append(_beginning(number, feed))  # a read that gives up can then name the cause
+                self._responses.append(_beginning(number, feed))  # a read that gives up can then name the cause
             line.waiting[number] = subscription
             self._wake()
         return True
@@ -193,7 +193,7 @@ class WatchState:
         if index is None or subscription.feed.catch_up(index) is None:
             return False
         subscription.cursor = index
-        self._answers.append(SendResumed(number, subscription.feed.origin.index))
+        self._responses.append(SendResumed(number, subscription.feed.origin.index))
         self._mark(number)
         return True
 
@@ -210,7 +210,7 @@ class WatchState:
     def _start_over(self, number: int, subscription: _WatchedTopic) -> None:
         subscription.revision = subscription.feed.revision
         if subscription.snapshot is not None:  # the watcher must drop its parts, even if the permissions change back before the next turn
-            self._answers.append(_beginning(number, subscription.feed))
+            self._responses.append(_beginning(number, subscription.feed))
         self._recover(number, subscription)
 
     def end(self, number: int, error: RostraError) -> None:
@@ -232,8 +232,8 @@ class WatchState:
 
     def answer(self, send: Send) -> None:
         """Sends a message that belongs to no subscription of this session, in the next turn."""
-        self._answers.append(send)
-        self.answer_bytes += 256 + (len(send.part.entries) if isinstance(send, SendPart) else 0)
+        self._responses.append(send)
+        self.response_bytes += 256 + (len(send.part.entries) if isinstance(send, SendPart) else 0)
         self._wake()
 
     def refuse(self, number: int, error: RostraError) -> None:
@@ -269,10 +269,10 @@ class WatchState:
 
     def turn(self) -> list[Send]:
         """Returns the messages to send now, in order. An empty result means that there is nothing until the next call of ``wake``."""
-        answers, self._answers, self.answer_bytes = self._answers, [], 0
+        responses, self._responses, self.response_bytes = self._responses, [], 0
         reached, self._reached = self._reached, []
         progress, self._progress = self._progress, 0
-        sends = answers
+        sends = responses
         if self._dirty:
             self._take_deltas(sends)
         if self._recovering and self._prompt_barriers and (reached or progress):

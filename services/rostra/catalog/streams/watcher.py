@@ -13,7 +13,7 @@ from rostra.catalog.authorization.token_watches import SendTokens, StreamTokens,
 from rostra.catalog.streams.backlog import Backlog
 from rostra.catalog.streams.reports import Listener
 from rostra.catalog.streams.watch_stream import Send, WatchState
-from rostra.catalog.topics.kept_answers import Keeper
+from rostra.catalog.topics.kept_responses import Keeper
 from rostra.common.loop.time_slices import TurnLimit
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place

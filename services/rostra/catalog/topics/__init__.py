@@ -4,5 +4,5 @@
 ``topic_parts``   the publishers of one topic: tokens that see the same share one
 ``publisher``     one topic for all its watchers, as snapshots and deltas
 ``listing``       a publisher's records and their bytes, in the order of a gRPC list
-``kept_answers``  tells watchers once that an answer that they keep has changed
+``kept_responses``  tells watchers once that a response that they keep has changed
 """

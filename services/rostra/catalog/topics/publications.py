@@ -21,7 +21,7 @@ from rostra.catalog.store.key_store import KeyChanges
 from rostra.catalog.store.topic_indexes import forgotten_name
 from rostra.catalog.store.topic_types import normalized, topic_entry
 from rostra.catalog.store.visibility import limited
-from rostra.catalog.topics.kept_answers import KeptAnswers
+from rostra.catalog.topics.kept_responses import KeptResponses
 from rostra.catalog.topics.publisher import MAX_PART_ENTRIES, Audience, EncodedDelta, Feed, Publisher
 from rostra.catalog.topics.topic_parts import SILENT_RENAMES, TopicParts
 from rostra.catalog.topics.watched_keys import WatchedKeys
@@ -86,7 +86,7 @@ class Publications:
         """Topics that only lists have opened."""
         self._loading: dict[Topic, TopicParts] = {}
         """Topics with feeds that wait for their entries, in the order of their next slices."""
-        self.kept = KeptAnswers()
+        self.kept = KeptResponses()
         self.on_access_change: AccessListener = lambda index, keys: None
 
     def __len__(self) -> int:

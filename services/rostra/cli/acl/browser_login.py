@@ -1,4 +1,4 @@
-"""The browser's part of ``rostra login -type oidc``. The provider's answer arrives at a port (RFC 8252, section 7.3), or is pasted."""
+"""The browser's part of ``rostra login -type oidc``. The provider's response arrives at a port (RFC 8252, section 7.3), or is pasted."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import parse_qsl
 
-from rostra.cli.http_api import Answer, Api, Refused
+from rostra.cli.http_api import Api, ApiResponse, Refused
 from rostra.cli.output import complain, reason_of
 from rostra.errors import BadRequest, PermissionDenied, Timeout
 
@@ -26,8 +26,8 @@ RECEIVED: Final = "rostra has received the login response. Close this page, and 
 FOREIGN: Final = "This address is not the answer to this login."
 
 
-def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> Answer:
-    """Sends the person to the provider, and waits for its answer. Returns that of ``/v1/acl/oidc/callback``. Call it once in a
+def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> ApiResponse:
+    """Sends the person to the provider, and waits for its response. Returns that of ``/v1/acl/oidc/callback``. Call it once in a
     process, because its threads end only with the process."""
     host, _, port = address.rpartition(":")
     if not (host and port.isdecimal() and 0 < int(port) < 65536):
@@ -50,25 +50,27 @@ def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> 
     if sys.platform != "linux" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))):  # else it may take the terminal
         _start(webbrowser.open, url)
     try:
-        answer = inbox.answers.get(timeout=WAIT_S)
+        response = inbox.responses.get(timeout=WAIT_S)
     except queue.Empty:
         raise Timeout(f"Error logging in: no answer of the provider within {WAIT_S // 60} minutes") from None
-    return _call_back(api, {"AuthMethod": method, "State": answer["state"], "Code": answer.get("code", ""), "ClientNonce": nonce}, answer)
+    return _call_back(
+        api, {"AuthMethod": method, "State": response["state"], "Code": response.get("code", ""), "ClientNonce": nonce}, response
+    )
 
 
-def _call_back(api: Api, body: Mapping[str, str], answer: Mapping[str, str]) -> Answer:
+def _call_back(api: Api, body: Mapping[str, str], response: Mapping[str, str]) -> ApiResponse:
     """Passes on an error of the provider too, so that the server checks its issuer and logs it."""
 
-    def send(**more: str) -> Answer:
+    def send(**more: str) -> ApiResponse:
         return api.ask("POST", "/v1/acl/oidc/callback", "logging in", body=json.dumps({**body, **more}).encode())
 
-    error = answer.get("error", "")
+    error = response.get("error", "")
     try:
-        return send(Iss=answer.get("iss", ""), Error=error)
+        return send(Iss=response.get("iss", ""), Error=error)
     except Refused as refusal:
         if error and not refusal.reason.startswith("Iss "):
             raise PermissionDenied(
-                f"Error logging in: the provider answered {error} {answer.get('error_description', '')}".rstrip()
+                f"Error logging in: the provider answered {error} {response.get('error_description', '')}".rstrip()
             ) from None
         if refusal.code != 400 or 'unknown field "Iss"' not in refusal.reason:
             raise
@@ -77,11 +79,11 @@ def _call_back(api: Api, body: Mapping[str, str], answer: Mapping[str, str]) -> 
 
 
 class _Inbox:
-    """Takes addresses from browsers and from the terminal. ``answers`` gets the parameters of those with this state."""
+    """Takes addresses from browsers and from the terminal. ``responses`` gets the parameters of those with this state."""
 
     def __init__(self, state: str) -> None:
         self._state = state
-        self.answers: queue.SimpleQueue[dict[str, str]] = queue.SimpleQueue()
+        self.responses: queue.SimpleQueue[dict[str, str]] = queue.SimpleQueue()
 
     def listen(self, listener: socket.socket) -> None:
         """Each connection has a thread, because browsers open some that they do not use."""
@@ -93,21 +95,21 @@ class _Inbox:
         """Reads without a buffer, because Python cannot end while a thread waits in the buffer of ``sys.stdin``."""
         with suppress(OSError), open(0, "rb", buffering=0, closefd=False) as lines:
             for line in filter(None, map(bytes.strip, lines)):
-                if answer := self._answer_in(line):
-                    self.answers.put(answer)
+                if response := self._answer_in(line):
+                    self.responses.put(response)
                 else:
                     complain(FOREIGN)
 
     def _serve(self, connection: socket.socket) -> None:
-        answer = None
+        response = None
         with suppress(OSError), connection, connection.makefile("rb") as request:
-            answer = self._answer_in(request.readline(MAX_LINE).rpartition(b" ")[0])
+            response = self._answer_in(request.readline(MAX_LINE).rpartition(b" ")[0])
             while request.readline(MAX_LINE).strip():  # unread headers would reset the connection
                 pass
-            status, text = ("200 OK", RECEIVED) if answer else ("400 Bad Request", FOREIGN)
+            status, text = ("200 OK", RECEIVED) if response else ("400 Bad Request", FOREIGN)
             connection.sendall(f"HTTP/1.0 {status}\r\nContent-Type: text/plain\r\n\r\n{text}".encode())
-        if answer:  # last, because it ends the process
-            self.answers.put(answer)
+        if response:  # last, because it ends the process
+            self.responses.put(response)
 
     def _answer_in(self, address: bytes) -> dict[str, str] | None:
         query = _query(address.decode(errors="replace"))

@@ -54,12 +54,12 @@ class AccessObjects:
 
     def read(self, key: str, query: Query | None = None) -> Object:
         doing = f'reading {self._kind.name} "{self._shown(key)}"'
-        answer = self._api.ask("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
-        if answer.status == NOT_FOUND:
+        response = self._api.ask("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
+        if response.status == NOT_FOUND:
             field = "name" if self._kind.key == "Name" else "ID"
-            detail = f" ({UNKNOWN_TOKEN})" if UNKNOWN_TOKEN.encode() in answer.body else ""  # scripts match this text
+            detail = f" ({UNKNOWN_TOKEN})" if UNKNOWN_TOKEN.encode() in response.body else ""  # scripts match this text
             raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{self._shown(key)}"{detail}')
-        found: Object = json.loads(answer.body)
+        found: Object = json.loads(response.body)
         return found
 
     def create(self, body: Object) -> Object:

@@ -48,17 +48,17 @@ def run(arguments: Sequence[str]) -> int:
     token = AccessObjects(api, TOKENS).whole_id(options.token_of) if options.token_of else "".join(secret)
     names = {"Names": dict(options.name)} if options.name else {}
     question = {"Token": token, "Method": method.upper(), "Path": path, **names}
-    answer = json.loads(api.ask("PUT", "/v1/acl/explain", "explaining the request", body=json.dumps(question).encode()).body)
+    response = json.loads(api.ask("PUT", "/v1/acl/explain", "explaining the request", body=json.dumps(question).encode()).body)
     if options.format == "json":
-        print_json(answer)
+        print_json(response)
     else:
-        print_text(_explained(answer, f"{method.upper()} {path}"))
-    return exits.OK if answer["Allowed"] else exits.DENIED
+        print_text(_explained(response, f"{method.upper()} {path}"))
+    return exits.OK if response["Allowed"] else exits.DENIED
 
 
-def _explained(answer: Mapping[str, Any], request: str) -> str:
-    verdict = "Allowed" if answer["Allowed"] else "Denied"
-    decisions = [_decision(decision, request_is_allowed=answer["Allowed"]) for decision in answer.get("Decisions") or ()]
+def _explained(response: Mapping[str, Any], request: str) -> str:
+    verdict = "Allowed" if response["Allowed"] else "Denied"
+    decisions = [_decision(decision, request_is_allowed=response["Allowed"]) for decision in response.get("Decisions") or ()]
     return f"{verdict}: {request}\n\n" + ("\n".join(decisions) or "It needs no right.\n")
 
 

@@ -59,8 +59,8 @@ def run_preview(arguments: Sequence[str]) -> int:
     else:
         name, variables = required(options, "name"), dict(options.var)
     path, body = f"/v1/acl/templated-policy/preview/{quote(name)}", json.dumps(variables).encode()
-    answer = Api(options).ask("POST", path, f'previewing templated policy "{name}"', body=body)
-    return show(options, POLICIES, json.loads(answer.body))
+    response = Api(options).ask("POST", path, f'previewing templated policy "{name}"', body=body)
+    return show(options, POLICIES, json.loads(response.body))
 
 
 def _parser(verb: str, description: str) -> Parser:

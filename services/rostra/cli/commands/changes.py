@@ -93,7 +93,7 @@ def _show(api: Api, options: Namespace) -> None:
 
 
 def _follow(api: Api, wanted: Mapping[str, str], newest: Mapping[str, Any], format: str) -> NoReturn:  # noqa: A002 (the flag)
-    """Prints the changes after the answer ``newest``. What fails on the way is tried again."""
+    """Prints the changes after the response ``newest``. What fails on the way is tried again."""
     index, seen_ms, limited = newest["index"], newest["now_ms"], limits(newest)
     while True:
         time.sleep(FOLLOW_S)
@@ -118,7 +118,7 @@ def _ask(api: Api, query: Mapping[str, str]) -> list[Mapping[str, Any]]:
 
 
 def _in_order(parts: Sequence[Mapping[str, Any]]) -> list[Row]:
-    """The changes of an answer, the newest last. Those of one log entry stay in their order: a node comes before what is on it."""
+    """The changes of a response, the newest last. Those of one log entry stay in their order: a node comes before what is on it."""
     return sorted((row for part in parts for row in part["rows"]), key=lambda row: int(row["index"]))
 
 

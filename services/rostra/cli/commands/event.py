@@ -40,9 +40,9 @@ def run(arguments: Sequence[str]) -> None:
     query = {name: value for name in ("node", "service", "tag") if (value := getattr(options, name))}
     payload = os.fsencode(options.arguments[0]) if options.arguments else b""
     try:
-        answer = Api(options).ask("PUT", path_of("event", "fire", options.name), "firing event", query, payload)
+        response = Api(options).ask("PUT", path_of("event", "fire", options.name), "firing event", query, payload)
     except Refused as refused:
         if found := re.search(r"\(Invalid (node|service|tag) filter: (.*)\)$", str(refused)):
             raise BadRequest(f"Failed to compile {found[1]} filter regexp: {found[2]}", field=found[1]) from None
         raise
-    print_line(f"Event ID: {json.loads(answer.body)['ID']}")
+    print_line(f"Event ID: {json.loads(response.body)['ID']}")

@@ -190,7 +190,7 @@ def _is_answered(row: Row) -> bool:
 
 
 def _reason(row: Row) -> str:
-    """The reason why not every answer has the instance, as a word; empty: every answer has it."""
+    """The reason why not every response has the instance, as a word; empty: every response has it."""
     return UNKNOWN if row["dns"] is None else str(row["dns"]["reason"])
 
 

@@ -44,9 +44,9 @@ def run(arguments: Sequence[str]) -> None:
 def _is_member(api: Api, name: str) -> bool | None:
     """Whether a leader lists the node as admitted. None: the token may not know."""
     try:
-        answer = api.ask("GET", "/v1/acl/nodes", "listing the nodes", timeout_s=ASK_S)
+        response = api.ask("GET", "/v1/acl/nodes", "listing the nodes", timeout_s=ASK_S)
     except Refused as error:
         return None if error.code == FORBIDDEN else False
     except RostraError:
         return False
-    return any(each["Node"].lower() == name.lower() for each in json.loads(answer.body))
+    return any(each["Node"].lower() == name.lower() for each in json.loads(response.body))

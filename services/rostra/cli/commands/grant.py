@@ -266,8 +266,8 @@ def _way(api: Api, given: Agent | None) -> Way:
 def _authorities(api: Api) -> str:
     """Those that the cluster issues with, and those of ``-ca-file``, unless an earlier grant has written that file: it may have a retired
     one. Only certificates, because the text goes into a script."""
-    answer = api.ask("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
-    texts = [each["RootCert"] for each in json.loads(answer.body)["Roots"]] if answer.status == OK else []
+    response = api.ask("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
+    texts = [each["RootCert"] for each in json.loads(response.body)["Roots"]] if response.status == OK else []
     if api.settings.ca_file and not (texts and f"/{DIRECTORY}/authority-" in api.settings.ca_file):
         texts.append(text_of(f"@{api.settings.ca_file}", "ca-file"))
     return "".join(f"{each}\n" for each in dict.fromkeys(_CERTIFICATE.findall("".join(texts))))

@@ -49,10 +49,10 @@ def _read(api: Api, path: str) -> bytes:
     return b"".join(parts)
 
 
-def _entries(answer: bytes) -> list[str]:
+def _entries(response: bytes) -> list[str]:
     """Each record becomes its final text at once: a store of many keys is in memory only once."""
     try:
-        entries = json.loads(answer, object_hook=_entry)
+        entries = json.loads(response, object_hook=_entry)
     except ValueError:
         entries = None
     if not isinstance(entries, list):

@@ -52,12 +52,12 @@ def run(arguments: Sequence[str]) -> None:
     with replacing(options.token_sink_file) as sink:  # first, so that no token is created that cannot be written down
         if credentials:
             body = {"AuthMethod": options.method, "BearerToken": credentials, "Meta": dict(options.meta)}
-            answer = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
+            response = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
         else:
             from rostra.cli.acl.browser_login import ask_person
 
-            answer = ask_person(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
-        token = json.loads(answer.body)
+            response = ask_person(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
+        token = json.loads(response.body)
         sink.write(token["SecretID"].encode())
     if options.type == "oidc":
         until = f" until {token['ExpirationTime'][:19].replace('T', ' ')} UTC" if token.get("ExpirationTime") else ""

@@ -75,10 +75,10 @@ def run_grant(arguments: Sequence[str]) -> None:
         raise BadRequest("Specify either -policy or -no-policy", field="policy")
     body = json.dumps({"Policies": [{"Name": name} for name in options.policy]}).encode()
     path = path_of("acl", "node", options.arguments[0])
-    answer = Api(options).ask("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD))
-    if answer.status != OK:
+    response = Api(options).ask("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD))
+    if response.status != OK:
         raise Unsupported("rostra node grant needs version 0.5 on this agent and on the servers")
-    node = json.loads(answer.body)
+    node = json.loads(response.body)
     print_line(f"Policies of {node['Node']}: {_policy_names(node) or 'none'}")
 
 
@@ -103,11 +103,11 @@ def run_remove(arguments: Sequence[str]) -> None:
     api, name = Api(options), options.arguments[0]
     _refuse_own_agent(api, name)
     query = {"revoke-invitation": ""} if options.revoke_invitation else {}
-    answer = api.ask("DELETE", path_of("acl", "node", name), "removing the node", query, accepted=(OK, NOT_FOUND))
-    if answer.status != OK:
+    response = api.ask("DELETE", path_of("acl", "node", name), "removing the node", query, accepted=(OK, NOT_FOUND))
+    if response.status != OK:
         api.get("/v1/acl/nodes", "removing the node", list)  # an agent of version 0.3 knows neither path
         raise NotFound(f"No node has the name {name}. If its removal was interrupted, finish with: rostra rotate gossip-key")
-    done = json.loads(answer.body)
+    done = json.loads(response.body)
     print_line(f"Removed {name}" if done["WasAdmitted"] else f"{name} is not admitted. Check rostra invite list for its invitation")
     for line in what_remains(done):
         print_line(line)

@@ -41,8 +41,8 @@ def run_list_peers(arguments: Sequence[str]) -> None:
 def _last_indexes(api: Api) -> dict[str | None, int]:
     """The last log index of each server by ID, as the leader knows it. Empty if it does not answer: the list is needed most then."""
     try:
-        answer = api.ask("GET", "/v1/operator/autopilot/health", "getting indexes", accepted=(OK, UNHEALTHY), timeout_s=INDEXES_WAIT_S)
-        return {server["ID"]: server["LastIndex"] for server in json.loads(answer.body)["Servers"] or ()}
+        response = api.ask("GET", "/v1/operator/autopilot/health", "getting indexes", accepted=(OK, UNHEALTHY), timeout_s=INDEXES_WAIT_S)
+        return {server["ID"]: server["LastIndex"] for server in json.loads(response.body)["Servers"] or ()}
     except (RostraError, ValueError, KeyError):
         return {}
 

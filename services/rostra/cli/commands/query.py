@@ -54,8 +54,8 @@ def run_create(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     (text,) = _arguments(options, "the definition")
     definition = _definition(text)
-    answer = Api(options).ask("POST", PATH, "creating the query", body=json.dumps(definition).encode())
-    print_line(f"Created query: {json.loads(answer.body)['ID']}")
+    response = Api(options).ask("POST", PATH, "creating the query", body=json.dumps(definition).encode())
+    print_line(f"Created query: {json.loads(response.body)['ID']}")
 
 
 def run_update(arguments: Sequence[str]) -> None:
@@ -167,10 +167,10 @@ def _find(api: Api, name: str) -> Query:
 
 
 def _ask(api: Api, name: str, verb: str, wanted: dict[str, str]) -> Query:
-    answer = api.ask("GET", path_of("query", name, verb), f'asking for query "{name}"', wanted, accepted=(OK, NOT_FOUND))
-    if answer.status == NOT_FOUND:
+    response = api.ask("GET", path_of("query", name, verb), f'asking for query "{name}"', wanted, accepted=(OK, NOT_FOUND))
+    if response.status == NOT_FOUND:
         raise NotFound(f'There is no prepared query for the name "{name}"')
-    found: Query = json.loads(answer.body)
+    found: Query = json.loads(response.body)
     return found
 
 

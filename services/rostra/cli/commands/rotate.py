@@ -151,8 +151,8 @@ def finish(api: Api, what: Secret) -> None:
 
 def changes_left(api: Api) -> dict[str, int]:
     """How many further changes of the CA each invitation survives, by its ID; -1: it is outdated. Empty with servers of version 0.4."""
-    answer = api.ask("GET", f"{PATH}/holders", "reading the invitations", accepted=(200, 404, 409, 501))
-    holders = json.loads(answer.body)["Holders"] if answer.status == 200 else ()
+    response = api.ask("GET", f"{PATH}/holders", "reading the invitations", accepted=(200, 404, 409, 501))
+    holders = json.loads(response.body)["Holders"] if response.status == 200 else ()
     return {each["Name"]: each["ChangesLeft"] for each in holders if each["Kind"] == "invitation"}
 
 

@@ -78,8 +78,8 @@ class SecretsDirectory:
 
     def export(self, servers: Sequence[str] = ()) -> None:
         """Without ``servers``, those in the present ``cluster.json`` are brought up to date."""
-        answer = self.api.ask("PUT", f"{PATH}/export", "exporting the secrets")
-        cluster, old = read_cluster_file(json.loads(answer.body)["ClusterFile"].encode()), self._cluster_file()
+        response = self.api.ask("PUT", f"{PATH}/export", "exporting the secrets")
+        cluster, old = read_cluster_file(json.loads(response.body)["ClusterFile"].encode()), self._cluster_file()
         cluster = replace(cluster, servers=tuple(servers) or (self._updated(old.servers, cluster) if old else cluster.servers))
         pending = self._token_to_delete(cluster.tokens.management)
         self._tokens.write(cluster.tokens.management, pending and TO_DELETE + pending)
@@ -94,8 +94,8 @@ class SecretsDirectory:
         with contextlib.suppress(FileNotFoundError, BadRequest, ValueError):
             if token_of(with_token(self._options, read_invitation(decode(file.read_bytes())).secret)) is not None:
                 return
-        answer = self.api.ask("PUT", "/v1/acl/invitation", "inviting the replicas", body=b'{"Edge": true, "TTL": "never"}')
-        write_atomically(file.resolve(), f"{json.loads(answer.body)['Invitation']}\n".encode())
+        response = self.api.ask("PUT", "/v1/acl/invitation", "inviting the replicas", body=b'{"Edge": true, "TTL": "never"}')
+        write_atomically(file.resolve(), f"{json.loads(response.body)['Invitation']}\n".encode())
         print_line(f"Wrote {file}. Distribute it to the replicas now: they cannot start with the old invitation")
 
     def _updated(self, written: Sequence[str], cluster: ClusterFile) -> tuple[str, ...]:

@@ -41,8 +41,8 @@ def run_deregister(arguments: Sequence[str]) -> None:
 
 def _from_agent(api: Api, service_id: str, doing: str) -> str:
     """Returns why nothing was removed, or an empty string."""
-    answer = api.ask("PUT", path_of("agent", "service", "deregister", service_id), doing, body=b"")
-    if "x-rostra-not-registered" not in answer.headers:
+    response = api.ask("PUT", path_of("agent", "service", "deregister", service_id), doing, body=b"")
+    if "x-rostra-not-registered" not in response.headers:
         return ""
     return f'"{service_id}" is not registered on this node. Find its node with rostra explain SERVICE, and add -node NODE'
 

@@ -19,7 +19,7 @@ from rostra.errors import BadRequest, Unavailable
 
 
 class _Line(msgspec.Struct, rename="pascal"):
-    """A line of the answer. It has one of the fields."""
+    """A line of the response. It has one of the fields."""
 
     progress: RestoreProgress | None = None
     restored: Restored | None = None
@@ -88,11 +88,11 @@ def _send(options: Namespace, query: Query) -> Restored:
         raise BadRequest(f"{error}; read from {name}") from None
 
 
-def _follow(answer: Iterable[bytes]) -> Restored:
-    """Shows the progress, and returns the result. The answer of Consul and of version 0.2 is empty."""
+def _follow(response: Iterable[bytes]) -> Restored:
+    """Shows the progress, and returns the result. The response of Consul and of version 0.2 is empty."""
     with ExitStack() as stack:
         bar, done = None, 0
-        for line in _lines(answer):
+        for line in _lines(response):
             if line.error:
                 raise Unavailable(f"Error restoring snapshot: {line.error}")
             if line.restored is not None:
@@ -106,9 +106,9 @@ def _follow(answer: Iterable[bytes]) -> Restored:
     return Restored(0)
 
 
-def _lines(answer: Iterable[bytes]) -> Iterator[_Line]:
+def _lines(response: Iterable[bytes]) -> Iterator[_Line]:
     rest = b""
-    for part in answer:
+    for part in response:
         *lines, rest = (rest + part).split(b"\n")
         try:
             yield from (msgspec.json.decode(line, type=_Line) for line in lines)

@@ -63,7 +63,7 @@ def run(arguments: Sequence[str]) -> None:
         parts, is_sealed = peek_seal(written())
         if is_sealed and not keys.path:
             meta = None
-            deque(parts, maxlen=0)  # an answer that is cut off raises an error
+            deque(parts, maxlen=0)  # a response that is cut off raises an error
         else:
             meta = _verified(keys.unsealed("the snapshot", parts) if is_sealed else parts, reader)
     if meta is None:

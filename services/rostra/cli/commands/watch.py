@@ -15,7 +15,7 @@ from typing import Final
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
-from rostra.cli.http_api import Answer, Api
+from rostra.cli.http_api import Api, ApiResponse
 from rostra.cli.output import complain, print_json, reason_of
 from rostra.cli.processes.child import Child, command_line
 from rostra.common.text.typed_text import note_typed
@@ -56,8 +56,8 @@ def run(arguments: Sequence[str]) -> int:
     api = Api(options, prints_lists=True)
     api.get("/v1/agent/self", "querying Consul agent", dict)
     if not options.arguments:
-        answer = api.block(follower.path, "querying Consul agent", 0, follower.query, may_be_missing=True)
-        print_json(json.loads(follower.take(*answer)))
+        response = api.block(follower.path, "querying Consul agent", 0, follower.query, may_be_missing=True)
+        print_json(json.loads(follower.take(*response)))
         return exits.OK
     before = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
@@ -73,18 +73,18 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
     """Runs the program with each document until it fails. A query that fails is tried again."""
     while True:
         try:
-            index, answer = api.block(follower.path, doing, follower.index, follower.query, may_be_missing=True, check=_refuse_emptied)
+            index, response = api.block(follower.path, doing, follower.index, follower.query, may_be_missing=True, check=_refuse_emptied)
         except RostraError as error:
             delay_s = follower.failed()
             complain(f"Watch errored: {error}; next attempt in {delay_s:g} s")
             time.sleep(delay_s)
             continue
-        if (document := follower.take(index, answer)) and (code := _handle(command, document, index)) != exits.OK:
+        if (document := follower.take(index, response)) and (code := _handle(command, document, index)) != exits.OK:
             return code
 
 
-def _refuse_emptied(answer: Answer) -> None:
-    if is_emptied(answer.headers, answer.body):
+def _refuse_emptied(response: ApiResponse) -> None:
+    if is_emptied(response.headers, response.body):
         raise PermissionDenied(f"{NO_TOKEN}, so the program is not run. Give -token, or set CONSUL_HTTP_TOKEN")
 
 

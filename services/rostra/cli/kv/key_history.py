@@ -24,18 +24,18 @@ from rostra.errors import BadRequest, NotFound, RostraError
 
 def talk(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result:
     """Sends the requests of the dialogue, and returns its result."""
-    answer, hides = None, False
+    response, hides = None, False
     while True:
         try:
-            method, path, query, body = dialogue.send(answer)
+            method, path, query, body = dialogue.send(response)
         except StopIteration as end:
             if hides:
                 complain("Keys that the token may not read are left out.")
             return cast(history.Result, end.value)
         except (ClientError, json.JSONDecodeError) as error:
             raise RostraError(f"Error! {error}") from None
-        answer = api.ask(method, path, "Error! The request failed", query, body or None, accepted=history.ACCEPTED)
-        hides = hides or answer.headers.get(FILTERED_HEADER) == "true"
+        response = api.ask(method, path, "Error! The request failed", query, body or None, accepted=history.ACCEPTED)
+        hides = hides or response.headers.get(FILTERED_HEADER) == "true"
 
 
 def key_of(api: Api, options: Namespace) -> str:

@@ -51,8 +51,8 @@ class KeyStore:
         return next(iter(self.read(key)[1]), None)
 
     def read(self, key: str, index: int = 0, query: Mapping[str, str] | None = None) -> tuple[int, list[KeyValue]]:
-        """The index of the answer, and the key, or with ``recurse`` in the query all keys that begin with it. With an ``index``, blocks
-        until the answer is another one."""
+        """The index of the response, and the key, or with ``recurse`` in the query all keys that begin with it. With an ``index``, blocks
+        until the response is another one."""
         found, records = self._api.block(path_of_key(key), QUERYING, index, query, may_be_missing=True)
         return found, [KeyValue(record) for record in records or ()]
 
@@ -75,9 +75,9 @@ class KeyStore:
 
     def put(self, key: str, value: bytes, query: Mapping[str, str] | None = None, doing: str = WRITING) -> Written:
         """Writes the key. The query has flags and at most one condition: ``cas``, ``acquire`` or ``release``."""
-        answer = self._api.ask("PUT", path_of_key(key), doing, query, value)
-        delay = answer.headers.get(DELAY_HEADER, "")
-        return Written(answer.body.strip() == b"true", float(delay) if delay.replace(".", "", 1).isdecimal() else 0.0)
+        response = self._api.ask("PUT", path_of_key(key), doing, query, value)
+        delay = response.headers.get(DELAY_HEADER, "")
+        return Written(response.body.strip() == b"true", float(delay) if delay.replace(".", "", 1).isdecimal() else 0.0)
 
     def delete(self, key: str, query: Mapping[str, str] | None = None, doing: str = "deleting key") -> bool:
         """Whether the condition in the query (``cas``) held."""

@@ -32,7 +32,7 @@ TTL_S: Final = 15
 """Without a renewal, the session ends after one to two of these."""
 RENEW_S: Final = TTL_S / 6
 """An outage can begin just before a renewal, so this time is missing from the longest outage that a lock survives."""
-ANSWER_S: Final = TTL_S / 3
+RESPONSE_S: Final = TTL_S / 3
 """For a renewal. A connection that hangs leaves time for another one."""
 RETRY_S: Final = 1.0
 """Pause before what failed is tried again, and before a lock that is delayed for an unknown time."""
@@ -56,7 +56,7 @@ class Session:
 
     def renew(self) -> None:
         """Raises ``Refused`` with the code 404 if the session has ended."""
-        self._api.ask("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=ANSWER_S)
+        self._api.ask("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=RESPONSE_S)
 
     def destroy(self) -> None:
         self._api.ask("PUT", path_of("session", "destroy", self.id), "ending the session")
@@ -120,7 +120,7 @@ class Lock(ABC):
             try:
                 return self._store.read(key, index, query)
             except RostraError:
-                index = 0  # the next answer may be another server's
+                index = 0  # the next response may be another server's
                 time.sleep(RETRY_S)
         return self._store.read(key, index, query)
 

@@ -108,16 +108,16 @@ def _grant(record: Policy | Role | Token) -> bytes:
 
 
 def _answers(api: Api, questions: Sequence[dict[str, str]]) -> list[bool]:
-    answers = []
+    responses = []
     for start in range(0, len(questions), MAX_QUESTIONS):
         part = questions[start : start + MAX_QUESTIONS]
         body = api.ask("POST", "/v1/internal/acl/authorize", "asking for rights", body=json.dumps(part).encode()).body
         try:
-            answers += [each.allow for each, _ in zip(msgspec.json.decode(body, type=list[_Answer]), part, strict=True)]
+            responses += [each.allow for each, _ in zip(msgspec.json.decode(body, type=list[_Authorization]), part, strict=True)]
         except (msgspec.DecodeError, ValueError):
             raise BadRequest("the answer about rights cannot be read") from None
-    return answers
+    return responses
 
 
-class _Answer(msgspec.Struct, rename="pascal"):
+class _Authorization(msgspec.Struct, rename="pascal"):
     allow: bool

@@ -20,9 +20,9 @@ STEADY_S: Final = 20.0
 """Longer than the leader takes to learn of any fault of a server. The slowest is a port that serves no reads: 15 s, and then gossip."""
 LEAST_LIMIT_S: Final = 30.0
 POLL_S: Final = 1.0
-ANSWER_S: Final = 15.0
+RESPONSE_S: Final = 15.0
 REPEAT_S: Final = 5.0
-"""The least time between two lines of progress for the same outcome. A reason may have a figure that changes with every answer."""
+"""The least time between two lines of progress for the same outcome. A reason may have a figure that changes with every response."""
 NOT_IMPLEMENTED: Final = 501
 
 
@@ -43,7 +43,7 @@ def wait(api: Api, limit_s: float, *, is_own_datacenter: bool) -> int:
     last: Look | None = None
     shown, shown_at = Look(""), since - REPEAT_S
     while True:
-        timeout_s = min(ANSWER_S, max(POLL_S, deadline - time.monotonic()))
+        timeout_s = min(RESPONSE_S, max(POLL_S, deadline - time.monotonic()))
         look = _look(api, timeout_s, is_own_datacenter=is_own_datacenter)
         now = time.monotonic()
         if look != last:
@@ -97,7 +97,7 @@ def _lacks_right(api: Api) -> str:
 
 
 def _of_cluster(cluster: Mapping[str, Any]) -> Look:
-    """Judges an answer of ``/v1/console/cluster``."""
+    """Judges a response of ``/v1/console/cluster``."""
     if not cluster["from_leader"]:
         return Look(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
     servers = [each for each in cluster["servers"] if each["voter"] or not each.get("dev")]  # dev agents get no vote

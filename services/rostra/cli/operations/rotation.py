@@ -1,6 +1,6 @@
 """The decisions of ``rostra rotate all`` (docs/design/admission.md#compromised-servers). Pure.
 
-``seen`` is always an answer of ``GET /v1/operator/secrets/holders``.
+``seen`` is always a response of ``GET /v1/operator/secrets/holders``.
 """
 
 from __future__ import annotations

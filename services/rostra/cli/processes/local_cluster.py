@@ -32,7 +32,7 @@ PORT_MAX: Final = 65_535
 MOST_SERVERS: Final = 7
 MOST_CLIENTS: Final = 20
 POLL_S: Final = 0.25
-ANSWER_S: Final = 2.0
+RESPONSE_S: Final = 2.0
 START_LIMIT_S: Final = 60.0
 """How long ``-start`` waits for the HTTP port, and how long the first start may take before the nodes that lack are named."""
 LAST_LINES: Final = 10
@@ -231,12 +231,12 @@ class _Cluster(ProcessGroup):
         """The address of the leader that the node knows. Empty: it knows none. None: it does not answer."""
         api = Api(Namespace(http_addr=node.endpoint(self._ports["http"])), environ={})
         try:
-            answer = await asyncio.to_thread(api.ask, "GET", "/v1/status/leader", "asking for the leader", timeout_s=ANSWER_S)
+            response = await asyncio.to_thread(api.ask, "GET", "/v1/status/leader", "asking for the leader", timeout_s=RESPONSE_S)
         except Refused:
             return ""
         except Unavailable:
             return None
-        return answer.body.decode(errors="replace").strip().strip('"')
+        return response.body.decode(errors="replace").strip().strip('"')
 
     async def _obey(self, verb: str, name: str) -> str:
         """Stops, kills or starts a node, and returns when that is done."""

@@ -21,7 +21,7 @@ from rostra.errors import AddressTaken, BadRequest, RostraError, Unavailable
 
 VERBS: Final = ("stop", "kill", "start")
 USUAL_PORT: Final = 8500
-ANSWER_S: Final = 120.0
+RESPONSE_S: Final = 120.0
 """Longer than a node may take to stop or to start."""
 
 
@@ -53,7 +53,7 @@ def listen(port: int) -> Iterator[socket.socket]:
 
 
 async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[str]]) -> asyncio.Server:
-    """Calls ``obey(verb, node)`` for each request. The answer is its result, or its ``RostraError``."""
+    """Calls ``obey(verb, node)`` for each request. The response is its result, or its ``RostraError``."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -74,16 +74,16 @@ async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[st
 
 
 def ask(port: int, verb: str, name: str) -> str:
-    """Sends a request, and returns the answer when it is done. Raises ``RostraError`` otherwise."""
+    """Sends a request, and returns the response when it is done. Raises ``RostraError`` otherwise."""
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(ANSWER_S)
+        connection.settimeout(RESPONSE_S)
         try:
             connection.connect(_address(port))
             if not _is_own_user(connection):
                 raise Unavailable(f"rostra up: -{verb}: the cluster with the HTTP port {port} belongs to another user")
             connection.sendall(json.dumps([verb, name]).encode() + b"\n")
-            with connection.makefile("rb") as answer:
-                is_done, text = json.loads(answer.readline())
+            with connection.makefile("rb") as response:
+                is_done, text = json.loads(response.readline())
         except (ConnectionRefusedError, FileNotFoundError):
             advice = "start one with rostra up -servers 3"
             raise Unavailable(f"rostra up: -{verb}: you run no cluster with the HTTP port {port}; {advice}") from None

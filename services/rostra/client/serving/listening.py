@@ -54,7 +54,7 @@ def is_gunicorn() -> bool:
 
 def is_kept_by_gunicorn(listening: Listening) -> bool:
     """Whether the master goes on to listen at these sockets, because it only replaces its workers. It closes them before it stops
-    permanently. Linux tells this about a master that runs as the same user; otherwise the answer is no."""
+    permanently. Linux tells this about a master that runs as the same user; otherwise the response is no."""
     if not is_gunicorn():
         return False
     directory = f"/proc/{os.getppid()}/fd"

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 WAIT_S: Final = 5.0
 """Watches take milliseconds, and services have a DNS TTL of 0 unless the agent is configured otherwise. The rest is for caches that keep an
-answer for some seconds anyway. It must fit into the time that supervisors give: Docker 10 s, gunicorn and Kubernetes 30 s."""
+response for some seconds anyway. It must fit into the time that supervisors give: Docker 10 s, gunicorn and Kubernetes 30 s."""
 TTL_S: Final = 10.0
 TTL_MIN_S: Final = 1.0
 DEREGISTER_AFTER_S: Final = 60.0

@@ -65,7 +65,7 @@ class Caller:
             raise PermissionDenied(self.refusal(resource, level, prefix) + " and all names that begin with it")
 
     def visible_set(self, *resources: Resource) -> str:
-        """Names what may be read and listed of these resources. Callers with the same one may share an answer."""
+        """Names what may be read and listed of these resources. Callers with the same one may share a response."""
         name = self.permissions.visible_set(*resources)
         return name + self.permissions.listable_set() if self.list_level is Level.LIST and Resource.KEY in resources else name
 

@@ -1,4 +1,4 @@
-"""Whether an answer may lack entries for want of permissions (docs/reference/reads.md#hidden-entries). Pure.
+"""Whether a response may lack entries for want of permissions (docs/reference/reads.md#hidden-entries). Pure.
 
 Only the rules of the token decide. So the result is known before the first entry is sent, and tells nothing of hidden names.
 """

@@ -15,7 +15,7 @@ MAX_QUESTIONS: Final = 64
 
 
 class Verdict(Struct, frozen=True):
-    """The answer to a question: the level that is granted, and the rule that decides. Without a policy, it is the default policy."""
+    """The response to a question: the level that is granted, and the rule that decides. Without a policy, it is the default policy."""
 
     allowed: bool
     granted: Level

@@ -100,7 +100,7 @@ def from_consul(kind: type[S], fields: Any) -> S:
 
 
 def text(value: Any) -> str:
-    """Text of a file; empty for anything else. As in Consul's answers, bytes that are no UTF-8 are replaced."""
+    """Text of a file; empty for anything else. As in Consul's responses, bytes that are no UTF-8 are replaced."""
     return value.decode(errors="replace") if isinstance(value, bytes) else ""
 
 

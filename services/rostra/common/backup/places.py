@@ -90,8 +90,8 @@ class Bucket:
         ]
 
     def read(self, name: str) -> tuple[IO[bytes], int]:
-        answer = self._connect().get_object(Bucket=self._bucket, Key=self._prefix + name)
-        return answer["Body"], answer["ContentLength"]
+        response = self._connect().get_object(Bucket=self._bucket, Key=self._prefix + name)
+        return response["Body"], response["ContentLength"]
 
     def start_of(self, file: Stored) -> Generator[bytes]:
         """Several threads may call it, after ``files``."""

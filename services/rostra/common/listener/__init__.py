@@ -8,7 +8,7 @@
 ``failed_logins``       limits the rate of failed logins
 ``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a listener
 ``write_queue``         refuses the writes of clients that exceed the capacity of the cluster
-``followed_calls``      takes ``x-request-id`` and ``traceparent`` from a call, and puts the ID into its answer
+``followed_calls``      takes ``x-request-id`` and ``traceparent`` from a call, and puts the ID into its response
 ``forward``             serves methods of roles in other processes
 ``refused_peers``       logs peers that connect to the server port without speaking gRPC
 ``closed_connections``  the connections that a gRPC server has closed

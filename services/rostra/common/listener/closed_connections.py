@@ -29,7 +29,7 @@ _CLOSED_FIRST: Final = 1 << 4 | 1 << 5 | 1 << 6 | 1 << 11
 """FIN-WAIT-1, FIN-WAIT-2, TIME-WAIT, CLOSING."""
 _ESTABLISHED: Final = 1 << 1
 
-_ANSWER_BYTES: Final = 64 * 1024
+_RESPONSE_BYTES: Final = 64 * 1024
 _TIMEOUT_S: Final = 2.0
 
 
@@ -60,7 +60,7 @@ def _find(port: int, host: str, states: int) -> set[ClosedConnection]:
         found: set[ClosedConnection] = set()
         for family in (socket.AF_INET, socket.AF_INET6):
             asking.send(_request(family, port, states))
-            while _read(asking.recv(_ANSWER_BYTES), found, here):
+            while _read(asking.recv(_RESPONSE_BYTES), found, here):
                 pass
     return found
 
@@ -93,17 +93,17 @@ def _request(family: int, port: int, states: int) -> bytes:
     )
 
 
-def _read(answer: bytes, found: set[ClosedConnection], here: str) -> bool:
+def _read(response: bytes, found: set[ClosedConnection], here: str) -> bool:
     """Adds the connections in one datagram from the kernel. Returns False after the last datagram."""
     offset = 0
-    while offset + _HEADER.size <= len(answer):
-        size, kind, _, _, _ = _HEADER.unpack_from(answer, offset)
+    while offset + _HEADER.size <= len(response):
+        size, kind, _, _, _ = _HEADER.unpack_from(response, offset)
         if kind == _DONE:
             return False
         if kind == _ERROR:
-            (number,) = struct.unpack_from("=i", answer, offset + _HEADER.size)
+            (number,) = struct.unpack_from("=i", response, offset + _HEADER.size)
             raise OSError(-number, "sock_diag")
-        family, _, _, _, _, port, own, address = _FOUND.unpack_from(answer, offset + _HEADER.size)
+        family, _, _, _, _, port, own, address = _FOUND.unpack_from(response, offset + _HEADER.size)
         if not here or _host(family, own) == here:
             found.add(ClosedConnection(_host(family, address), int.from_bytes(port, "big")))
         offset += (size + 3) & ~3

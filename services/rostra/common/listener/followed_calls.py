@@ -1,6 +1,7 @@
 """Calls with ``x-request-id`` or ``traceparent`` at a listener (``rostra.common.tracing``).
 
-The ID of the answer is in its trailing metadata. After initial metadata, the retry policy of a gRPC client would not repeat a failed call.
+The ID of the response is in its trailing metadata. After initial metadata, the retry policy of a gRPC client would not repeat a failed
+call.
 """
 
 from __future__ import annotations

@@ -91,18 +91,18 @@ def _forwarder(
 
         async def stream(request: bytes, context: Any) -> AsyncGenerator[bytes, None]:
             _take_stream_caller(context)
-            async with contextlib.aclosing(_answers(watch(request), None, context)) as answers:
-                async for answer in answers:
-                    yield answer
+            async with contextlib.aclosing(_answers(watch(request), None, context)) as responses:
+                async for response in responses:
+                    yield response
 
         return grpc.unary_stream_rpc_method_handler(stream)
     exchange: Any = channel.stream_stream(path)
 
     async def both(requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
         _take_stream_caller(context)
-        async with contextlib.aclosing(_answers(exchange(), requests, context)) as answers:
-            async for answer in answers:
-                yield answer
+        async with contextlib.aclosing(_answers(exchange(), requests, context)) as responses:
+            async for response in responses:
+                yield response
 
     return grpc.stream_stream_rpc_method_handler(both)
 
@@ -112,10 +112,10 @@ async def _unary(path: str, call: Any, request: bytes, context: Any, limit_s: fl
     take_token(context)
     CLIENT.set(client_addresses()[0])  # otherwise this process would count as the caller
     try:
-        answer: bytes = await call(request, timeout=limit_s + forwarded_wait_s(path, request) if remaining is None else remaining)
+        response: bytes = await call(request, timeout=limit_s + forwarded_wait_s(path, request) if remaining is None else remaining)
     except aio.AioRpcError as error:
         await _pass_on(error, context)
-    return answer
+    return response
 
 
 def _take_stream_caller(context: Any) -> None:
@@ -129,8 +129,8 @@ def _take_stream_caller(context: Any) -> None:
 async def _answers(call: Any, requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
     pump = asyncio.ensure_future(write_all(requests, call)) if requests is not None else None
     try:
-        async for answer in call:
-            yield answer
+        async for response in call:
+            yield response
     except aio.AioRpcError as error:
         await _pass_on(error, context)
     finally:

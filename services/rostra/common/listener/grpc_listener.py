@@ -37,10 +37,10 @@ from rostra.common.net.port_budgets import budget_of
 from rostra.common.rpc.caller import LINK_KEY
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, health_handlers
-from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
+from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES
 from rostra.common.rpc.status import end_call
 from rostra.common.rpc.targets import only_its_family, to_grpc
-from rostra.connecting.keepalive import ANSWER_S, QUIET_S
+from rostra.connecting.keepalive import QUIET_S, RESPONSE_S
 from rostra.connecting.stopping import draining
 from rostra.errors import AddressTaken, RostraError
 
@@ -54,7 +54,7 @@ OF_OWNER: Final = Ownership(mode=0o600)
 
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
-    ("grpc.max_send_message_length", MAX_ANSWER_BYTES),
+    ("grpc.max_send_message_length", MAX_RESPONSE_BYTES),
     ("grpc.max_concurrent_streams", 1000),
     # A client may start its next call before the server has freed the last one. By default, gRPC refuses such calls.
     ("grpc.http.overload_protection", 0),
@@ -69,8 +69,8 @@ _OPTIONS: Final = (
     # Other programs and rostra 0.5 keep connections without calls. Every client permits the pings of a server.
     ("grpc.keepalive_permit_without_calls", 1),
 )
-KEEPALIVE_S: Final = (QUIET_S, ANSWER_S)
-"""The time between pings, and the time for an answer. The streams of a client that has vanished without a word end after their sum; by
+KEEPALIVE_S: Final = (QUIET_S, RESPONSE_S)
+"""The time between pings, and the time for a response. The streams of a client that has vanished without a word end after their sum; by
 gRPC's default, after two hours."""
 
 

@@ -57,11 +57,11 @@ def _answer(
 ) -> ServerReflectionResponse:
     if request is None:
         return _refused(ServerReflectionResponse(), grpc.StatusCode.INVALID_ARGUMENT)
-    answer = ServerReflectionResponse(original_request=request)
+    response = ServerReflectionResponse(original_request=request)
     file = None
     match request.WhichOneof("message_request"):
         case "list_services":
-            answer.list_services_response.service.extend(reflection_pb2.ServiceResponse(name=name) for name in services)
+            response.list_services_response.service.extend(reflection_pb2.ServiceResponse(name=name) for name in services)
         case "file_by_filename":
             file = _find(lambda pool: pool.FindFileByName(request.file_by_filename))
         case "file_containing_symbol":
@@ -70,19 +70,19 @@ def _answer(
             file = method.containing_service.file if method else file
         case "all_extension_numbers_of_type":
             if kind := _find(lambda pool: pool.FindMessageTypeByName(request.all_extension_numbers_of_type)):
-                answer.all_extension_numbers_response.base_type_name = kind.full_name
+                response.all_extension_numbers_response.base_type_name = kind.full_name
         case "file_containing_extension":
             pass  # no contract has extensions
         case _:
-            return _refused(answer, grpc.StatusCode.INVALID_ARGUMENT)
+            return _refused(response, grpc.StatusCode.INVALID_ARGUMENT)
     if file is not None:
-        answer.file_descriptor_response.file_descriptor_proto.extend(map(describe, _with_imports(file).values()))
-    return answer if answer.HasField("message_response") else _refused(answer, grpc.StatusCode.NOT_FOUND)
+        response.file_descriptor_response.file_descriptor_proto.extend(map(describe, _with_imports(file).values()))
+    return response if response.HasField("message_response") else _refused(response, grpc.StatusCode.NOT_FOUND)
 
 
-def _refused(answer: ServerReflectionResponse, code: grpc.StatusCode) -> ServerReflectionResponse:
-    answer.error_response.error_code, answer.error_response.error_message = code.value
-    return answer
+def _refused(response: ServerReflectionResponse, code: grpc.StatusCode) -> ServerReflectionResponse:
+    response.error_response.error_code, response.error_response.error_message = code.value
+    return response
 
 
 def _only_served(file: FileDescriptor, served: Container[str]) -> bytes:

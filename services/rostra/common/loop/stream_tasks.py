@@ -47,7 +47,7 @@ class StreamTasks:
 
 
 async def write_all(requests: AsyncIterable[Any], call: Any) -> None:
-    """Forwards the requests of a stream to ``call``. An error of the call ends it: the caller, who reads the answers, gets that error."""
+    """Forwards the requests of a stream to ``call``. An error of the call ends it: the caller, who reads the responses, gets that error."""
     try:
         async for request in requests:
             await call.write(request)

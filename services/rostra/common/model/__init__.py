@@ -18,7 +18,7 @@
 ``runners``        which agent checks an external node, by the hashing of ``rendezvous``
 ``virtual_nodes``  the nodes of applications that use a gateway replica instead of an agent
 ``proxies``        the ``Proxy`` of a service, which is only stored and shown
-``keys``           keys with values, and transactions; ``key_answers`` are answers to reads of keys
+``keys``           keys with values, and transactions; ``key_responses`` are answers to reads of keys
 ``key_history``    the records and the command of the history of keys
 ``sessions``       sessions, which hold locks on keys
 ``queries``        prepared queries; with ``query_templates``, which puts parts of a name into their texts

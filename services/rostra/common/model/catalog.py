@@ -63,7 +63,7 @@ _SEVERITY = {HealthStatus.PASSING: 0, HealthStatus.WARNING: 1, HealthStatus.CRIT
 
 
 class Locality(Struct, frozen=True, gc=False):
-    """Where a node or an instance runs. It is stored and shown, but changes no answer."""
+    """Where a node or an instance runs. It is stored and shown, but changes no response."""
 
     region: str = ""
     zone: str = ""

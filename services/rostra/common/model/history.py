@@ -98,5 +98,5 @@ class History:
             self.place = place
 
     def is_lost(self, barrier_index: int) -> bool:
-        """Whether the answer to a barrier of this stream proves that the log was put back."""
+        """Whether the response to a barrier of this stream proves that the log was put back."""
         return barrier_index < self.awaited

@@ -15,7 +15,7 @@ HISTORY_LEVEL: Final = 4
 DEFAULT_KEEP: Final = 20
 MAX_KEEP: Final = 1000
 MAX_VERSIONS: Final = 1000
-"""Most versions in an answer."""
+"""Most versions in a response."""
 MAX_PREFIX_BYTES: Final = 1024
 NUMBER_BYTES: Final = 8
 

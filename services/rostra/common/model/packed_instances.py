@@ -1,4 +1,4 @@
-"""Records as MessagePack: the entries of a service for a first answer (docs/design/views.md#one-time-queries), and the pages of lists.
+"""Records as MessagePack: the entries of a service for a first response (docs/design/views.md#one-time-queries), and the pages of lists.
 
 A record is the list of its fields, which msgspec converts several times faster than protobuf. The bytes follow the classes of this version,
 so they are no contract: they are used only between processes with the same ``LAYOUT``.

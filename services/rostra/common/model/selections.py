@@ -1,4 +1,4 @@
-"""Questions about large lists, and their answers in pages (docs/design/gateway.md#large-lists)."""
+"""Questions about large lists, and their responses in pages (docs/design/gateway.md#large-lists)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from rostra.common.model.conditions import NO_CONDITIONS, Conditions
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.key_answers import KeyPrefix, ListedKeys
+from rostra.common.model.key_responses import KeyPrefix, ListedKeys
 from rostra.common.model.topics import Topic
 
 Page: TypeAlias = Sequence[Any]

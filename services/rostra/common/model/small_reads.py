@@ -8,7 +8,7 @@ from typing import Protocol, TypeAlias
 from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix
+from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.topics import Entry, Topic
 
 Wanted: TypeAlias = bytes | KeyPrefix | Topic

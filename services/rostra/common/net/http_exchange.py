@@ -30,7 +30,7 @@ MAX_PIECES: Final = 1 << 20
 """The same limit for the chunks of a body, because each takes time however small it is."""
 CHUNK: Final = 65_536
 SHOWN: Final = 80
-"""Bytes of an answer that is not HTTP in the error text."""
+"""Bytes of a response that is not HTTP in the error text."""
 WITH_CONTENT: Final = frozenset({"POST", "PUT", "PATCH"})
 """Methods whose requests have a Content-Length even if it is 0 (RFC 9110 section 8.6); some servers require it."""
 WITHOUT_BODY: Final = frozenset({101, 204, 304})
@@ -49,7 +49,7 @@ class ExchangeError(Exception):
 
 
 class NotHttp(ExchangeError):
-    """The answer is not HTTP. The text quotes its beginning."""
+    """The response is not HTTP. The text quotes its beginning."""
 
 
 class Tail:
@@ -130,7 +130,7 @@ async def exchange(
 
 async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
     """Reads the head into ``response``, skips interim responses (1xx), and returns the part of the body that was read with the head. Raises
-    ``ExchangeError`` if the answer is not HTTP, or if the connection ends within the head."""
+    ``ExchangeError`` if the response is not HTTP, or if the connection ends within the head."""
     received = bytearray()
     total = 0
     while True:

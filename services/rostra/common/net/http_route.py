@@ -21,12 +21,12 @@ from rostra.connecting.streams import Streams, open_streams, write_if_open
 from rostra.errors import Unavailable
 
 MAX_HEAD: Final = 65_536
-"""Most bytes of a proxy's answer to CONNECT."""
+"""Most bytes of a proxy's response to CONNECT."""
 _HEAD: Final = re.compile(rb"HTTP/1\.\d (\d{3})\b.*?\n\r?\n", re.DOTALL)
 
 
 class ProxyError(Unavailable):
-    """The proxy opened no way to the server. The text names the proxy, but quotes neither its password nor its answer."""
+    """The proxy opened no way to the server. The text names the proxy, but quotes neither its password nor its response."""
 
 
 class HttpRoute:

@@ -14,7 +14,7 @@ catalog also take ``rostra.views.servers.Servers``, which chooses the server.
 ``consensus``         ConsensusService: the replicated log
 ``gossip``            GossipService: members, events, keys, coordinates
 ``events``            EventService: the user events that reached a node
-``dns``               DnsService: queries in DNS wire format, explanations of answers
+``dns``               DnsService: queries in DNS wire format, explanations of responses
 ``keys``              KeyValueService: keys and transactions
 ``sessions``          SessionService: begins, renews and ends sessions
 ``links``             LinkService: links between secure clusters

@@ -56,8 +56,8 @@ class AccessClient(ServerClient):
         """Makes the first management token, with this secret or a random one. Raises ``PermissionDenied`` if there was one already, and
         ``Unsupported`` if a server on the way cannot take a secret."""
         if not secret:
-            answer = await self._call("BootstrapAcl", acl_pb2.BootstrapAclRequest(), Repeat.NEVER)
-            return token_from_proto(answer.token)
+            response = await self._call("BootstrapAcl", acl_pb2.BootstrapAclRequest(), Repeat.NEVER)
+            return token_from_proto(response.token)
         request = acl_pb2.BootstrapAclWithSecretRequest(secret_id=secret)
         try:
             return token_from_proto((await self._call("BootstrapAclWithSecret", request, Repeat.NEVER)).token)
@@ -69,34 +69,34 @@ class AccessClient(ServerClient):
     async def resolve(self, secret: str) -> tuple[Token, Sequence[Policy], Sequence[Role]]:
         """The token with that secret, without it, the policies of the token and its roles, and the roles. Raises ``PermissionDenied``."""
         request = acl_pb2.ResolveAclTokenRequest(secret_id=secret)
-        answer = await self._call("ResolveAclToken", request)
-        return token_from_proto(answer.token), [*map(policy_from_proto, answer.policies)], [*map(role_from_proto, answer.roles)]
+        response = await self._call("ResolveAclToken", request)
+        return token_from_proto(response.token), [*map(policy_from_proto, response.policies)], [*map(role_from_proto, response.roles)]
 
     async def own_token(self, secret: str, options: ReadOptions = DEFAULT) -> Result[Token]:
         """The token with that secret, without it. Raises ``PermissionDenied``. A server of version 0.2 does not wait for a change."""
         request = acl_pb2.ResolveAclTokenRequest(secret_id=secret, options=options_to_proto(options))
-        answer = await self._call("ResolveAclToken", request, wait_s=blocking_s(options))
-        answer.meta.index = answer.meta.index or answer.index
-        return result_from(token_from_proto(answer.token), answer.meta)
+        response = await self._call("ResolveAclToken", request, wait_s=blocking_s(options))
+        response.meta.index = response.meta.index or response.index
+        return result_from(token_from_proto(response.token), response.meta)
 
     async def expanded(self, accessor_id: str, options: ReadOptions = DEFAULT) -> Result[tuple[Token, Expansion]]:
         """A token with what its permissions follow from. Raises ``NotFound``."""
         request = acl_pb2.GetAclRecordRequest(options=options_to_proto(options), kind=acl_pb2.ACL_KIND_TOKEN, id=accessor_id, expanded=True)
-        answer = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
-        if not answer.HasField("expansion"):
+        response = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
+        if not response.HasField("expansion"):
             raise Unsupported("an expanded token needs a server of version 0.3 or later")
-        return result_from((token_from_proto(answer.record.token), expansion_from_proto(answer.expansion)), answer.meta)
+        return result_from((token_from_proto(response.record.token), expansion_from_proto(response.expansion)), response.meta)
 
     async def set(self, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> tuple[AccessRecord, Sequence[str]]:
         """Creates or replaces a record. ``ttl_ns`` is the time until a new token expires. Returns the stored record, and warnings about
         the rules of a policy."""
         request = acl_pb2.SetAclRecordRequest(record=access_record_to_proto(record), create=create, expiration_ttl_ns=ttl_ns)
-        answer = await self._call("SetAclRecord", request, Repeat.NEVER)
-        stored = access_record_from_proto(answer.record)
+        response = await self._call("SetAclRecord", request, Repeat.NEVER)
+        stored = access_record_from_proto(response.record)
         await self._catch_up(stored.modify_index)
         if _naming(stored) != _naming(record):
-            return stored, [*answer.warnings, "Name or TokenNameFormat was not stored: the server is older than version 0.3"]
-        return stored, answer.warnings
+            return stored, [*response.warnings, "Name or TokenNameFormat was not stored: the server is older than version 0.3"]
+        return stored, response.warnings
 
     async def clone(self, accessor_id: str, description: str = "") -> Token:
         """Makes a token with the links of another one. Returns it."""
@@ -113,14 +113,14 @@ class AccessClient(ServerClient):
             never_expires=never_expires,
             policies=links_to_proto(terms.policies),
         )
-        answer = await self._call("CreateInvitation", request, Repeat.NEVER)
-        if terms.for_edges and not answer.token.invitation.for_edges:
-            await self.delete(AccessKind.TOKEN, answer.token.accessor_id)
+        response = await self._call("CreateInvitation", request, Repeat.NEVER)
+        if terms.for_edges and not response.token.invitation.for_edges:
+            await self.delete(AccessKind.TOKEN, response.token.accessor_id)
             raise Unsupported("an invitation for replicas needs version 0.6 on all servers")
-        if terms.policies and not answer.token.invitation.policies:
-            await self.delete(AccessKind.TOKEN, answer.token.accessor_id)
+        if terms.policies and not response.token.invitation.policies:
+            await self.delete(AccessKind.TOKEN, response.token.accessor_id)
             raise Unsupported("an invitation with a policy needs version 0.5 on all servers")
-        return token_from_proto(answer.token), answer.text
+        return token_from_proto(response.token), response.text
 
     async def admitted_nodes(self, *, only_edges: bool = False) -> Sequence[AdmittedNode]:
         """The nodes of a cluster that admits them, in order of name."""
@@ -161,15 +161,15 @@ class AccessClient(ServerClient):
         return str((await self._call("BeginOidcLogin", request, Repeat.NEVER)).auth_url)
 
     async def finish_oidc_login(self, auth_method: str, callback: OidcCallback) -> Token:
-        """Makes a token for the answer of the provider. Raises ``PermissionDenied`` if that is not valid."""
+        """Makes a token for the response of the provider. Raises ``PermissionDenied`` if that is not valid."""
         request = acl_pb2.FinishOidcLoginRequest(auth_method=auth_method, **asdict(callback))
         return token_from_proto((await self._call("FinishOidcLogin", request, Repeat.NEVER)).token)
 
     async def logout(self) -> int:
         """Removes the token that the present task acts for. Returns the log index. Raises ``PermissionDenied`` if no login made
         it."""
-        answer = await self._call("LogoutAcl", acl_pb2.LogoutAclRequest(), Repeat.NEVER)
-        return await self._catch_up(answer.index)
+        response = await self._call("LogoutAcl", acl_pb2.LogoutAclRequest(), Repeat.NEVER)
+        return await self._catch_up(response.index)
 
     async def replication(self) -> Replication:
         """The state of the replication from the primary datacenter to that of the server."""
@@ -179,8 +179,8 @@ class AccessClient(ServerClient):
         """What a token may do: its accessor ID, and a verdict for each question. ``token`` is a secret or accessor ID; empty: the token
         that the present task acts for."""
         request = acl_pb2.ExplainAclRequest(token=token, questions=map(question_to_proto, questions))
-        answer = await self._call("ExplainAcl", request)
-        return answer.accessor_id, [verdict_from_proto(decision) for decision in answer.decisions]
+        response = await self._call("ExplainAcl", request)
+        return response.accessor_id, [verdict_from_proto(decision) for decision in response.decisions]
 
     async def get(self, kind: AccessKind, record_id: str = "", options: ReadOptions = DEFAULT, *, name: str = "") -> Result[AccessRecord]:
         """The record with that ID or name. Raises ``NotFound``."""
@@ -190,8 +190,8 @@ class AccessClient(ServerClient):
             id=record_id,
             name=name,
         )
-        answer = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
-        return result_from(access_record_from_proto(answer.record), answer.meta)
+        response = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
+        return result_from(access_record_from_proto(response.record), response.meta)
 
     async def list(
         self,
@@ -221,9 +221,9 @@ class AccessClient(ServerClient):
                 invitations=invitations,
                 after=after,
             )
-            answer = await self._call("ListAclRecords", request, wait_s=blocking_s(options))
-            pages.append(sorted([access_record_from_proto(record) async for record in in_slices(answer.records)], key=_CREATION))
-            meta, after, options = meta or answer.meta, answer.next, replace(options, wait_index=0)
+            response = await self._call("ListAclRecords", request, wait_s=blocking_s(options))
+            pages.append(sorted([access_record_from_proto(record) async for record in in_slices(response.records)], key=_CREATION))
+            meta, after, options = meta or response.meta, response.next, replace(options, wait_index=0)
         return result_from([record async for record in in_slices(merge(*pages, key=_CREATION))], meta)
 
     async def _catch_up(self, index: int) -> int:

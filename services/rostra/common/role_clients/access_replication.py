@@ -30,16 +30,16 @@ class AccessReplicationClient(ServerClient):
 
     async def status(self, timeout_s: float = 0.0) -> Replication:
         """Raises ``Unsupported`` if the catalog has no access control."""
-        answer = await self._call("GetAclReplication", acl_replication_pb2.GetAclReplicationRequest(), timeout_s=timeout_s)
+        response = await self._call("GetAclReplication", acl_replication_pb2.GetAclReplicationRequest(), timeout_s=timeout_s)
         return Replication(
-            primary=answer.primary,
-            is_running=answer.running,
-            has_tokens=answer.tokens,
-            index=answer.index,
-            last_success_ns=answer.last_success_ns,
-            last_error_ns=answer.last_error_ns,
-            error=answer.error,
-            success_age_ms=answer.success_age_ms,
+            primary=response.primary,
+            is_running=response.running,
+            has_tokens=response.tokens,
+            index=response.index,
+            last_success_ns=response.last_success_ns,
+            last_error_ns=response.last_error_ns,
+            error=response.error,
+            success_age_ms=response.success_age_ms,
         )
 
 

@@ -56,13 +56,13 @@ class AgentClient:
 
     async def get_self(self, timeout_s: float = 0.0) -> AgentDescription:
         """The identity, version, configuration and statistics of the agent."""
-        answer = await answer_of(self._stub.GetSelf(agent_pb2.GetSelfRequest(), timeout=timeout_s or self._limit_s))
-        node = answer.node
+        response = await answer_of(self._stub.GetSelf(agent_pb2.GetSelfRequest(), timeout=timeout_s or self._limit_s))
+        node = response.node
         return AgentDescription(
-            identity=Identity(node.name, node.id, node.datacenter, server=answer.server),
-            version=answer.version,
-            config_json=answer.config_json or "{}",
-            stats={name: dict(group.values) for name, group in answer.stats.items()},
+            identity=Identity(node.name, node.id, node.datacenter, server=response.server),
+            version=response.version,
+            config_json=response.config_json or "{}",
+            stats={name: dict(group.values) for name, group in response.stats.items()},
         )
 
     async def get_host(self) -> str:
@@ -76,15 +76,15 @@ class AgentClient:
             request = agent_pb2.ListLocalServicesRequest(paged=True, after=after, service_id=service_id, service_name=name)
             return answer_of(self._stub.ListLocalServices(request, timeout=timeout_s or self._limit_s))
 
-        pages = all_pages(ask, lambda answer: str(answer.services[-1].id))
-        return [service_from_proto(service) async for answer in pages for service in answer.services]
+        pages = all_pages(ask, lambda response: str(response.services[-1].id))
+        return [service_from_proto(service) async for response in pages for service in response.services]
 
     async def wait_for_service(self, known: Service, wait_s: float) -> Service:
         """Waits until the service with the ID of ``known`` differs from ``known``, for at most ``wait_s``. Returns its current state.
         Raises ``NotFound`` if there is no such service."""
         request = agent_pb2.WaitForLocalServiceRequest(known=service_to_proto(known), timeout_ms=round(wait_s * 1000))
-        answer = await answer_of(self._stub.WaitForLocalService(request, timeout=wait_s + self._limit_s))
-        return service_from_proto(answer.service)
+        response = await answer_of(self._stub.WaitForLocalService(request, timeout=wait_s + self._limit_s))
+        return service_from_proto(response.service)
 
     async def list_checks(self, *, concerning: Sequence[str] = (), timeout_s: float = 0.0) -> Sequence[Check]:
         """The checks of this node, in order of ID. ``concerning``: only those of these services, by ID, and of the node itself."""
@@ -93,19 +93,19 @@ class AgentClient:
             request = agent_pb2.ListLocalChecksRequest(paged=True, after=after, concerning=concerning)
             return answer_of(self._stub.ListLocalChecks(request, timeout=timeout_s or self._limit_s))
 
-        pages = all_pages(ask, lambda answer: str(answer.checks[-1].check_id))
-        return [check_from_proto(check) async for answer in pages for check in answer.checks]
+        pages = all_pages(ask, lambda response: str(response.checks[-1].check_id))
+        return [check_from_proto(check) async for response in pages for check in response.checks]
 
     async def list_refused(self, service_name: str = "") -> Sequence[RefusedEntry]:
         """What the catalog refuses of this node. ``service_name``: only what concerns the instances of this service."""
         request = agent_pb2.ListRefusedEntriesRequest(service_name=service_name, paged=True)
         found: list[agent_pb2.RefusedEntry] = []
         while True:
-            answer = await answer_of(self._stub.ListRefusedEntries(request, timeout=self._limit_s))
-            found += answer.entries
-            if not answer.next:
+            response = await answer_of(self._stub.ListRefusedEntries(request, timeout=self._limit_s))
+            found += response.entries
+            if not response.next:
                 break
-            request.after = answer.next
+            request.after = response.next
         return [RefusedEntry(each.service_id, each.service_name, each.check_id, each.source, each.reason, each.advice) for each in found]
 
     async def register_service(
@@ -153,8 +153,8 @@ class AgentClient:
 
     async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
         """Reloads the configuration. Returns the keys whose new values are in force, and the keys that need a restart."""
-        answer = await answer_of(self._stub.Reload(agent_pb2.ReloadRequest(), timeout=ALL_PROCESSES_TIMEOUT_S))
-        return tuple(answer.applied), tuple(answer.needs_restart)
+        response = await answer_of(self._stub.Reload(agent_pb2.ReloadRequest(), timeout=ALL_PROCESSES_TIMEOUT_S))
+        return tuple(response.applied), tuple(response.needs_restart)
 
     async def stream_logs(self, level: str = "info", *, json: bool = False) -> AsyncIterator[str]:
         """Yields new log lines until the caller stops. If the caller is too slow, one line reports how many were dropped."""

@@ -101,7 +101,7 @@ class ServerClient:
         timeout_s: float = 0.0,
         wait_s: float = 0.0,
     ) -> Any:
-        """Sets the header of the request, and returns the answer. ``timeout_s`` limits each attempt, instead of the hold time. ``wait_s``
+        """Sets the header of the request, and returns the response. ``timeout_s`` limits each attempt, instead of the hold time. ``wait_s``
         is the time for which the server may block in addition."""
         if repeat in (Repeat.WITH_ID, Repeat.NEVER):
             request_id = request_id or secrets.token_bytes(REQUEST_ID_BYTES)
@@ -192,9 +192,9 @@ def _described(stub: Any, method: str) -> _Described:
     return described
 
 
-def _decoded(decode: Callable[[bytes], Any], answer: bytes) -> Any:
+def _decoded(decode: Callable[[bytes], Any], response: bytes) -> Any:
     try:
-        return decode(answer)
+        return decode(response)
     except DecodeError:
         return readable(None)
 
@@ -205,7 +205,7 @@ def request_header(datacenter: str, timeout_s: float, request_id: bytes = b"") -
 
 
 async def answer_of(call: Awaitable[T]) -> T:
-    """Waits for the answer of a unary call. Raises the server's error."""
+    """Waits for the response of a unary call. Raises the server's error."""
     try:
         return readable(await call)
     except CALL_FAILURES as failure:
@@ -213,7 +213,7 @@ async def answer_of(call: Awaitable[T]) -> T:
 
 
 async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any, None]:
-    """Yields the answers of a method that streams. Raises the server's error. Closing the generator ends the call."""
+    """Yields the responses of a method that streams. Raises the server's error. Closing the generator ends the call."""
     call = None
     try:
         call = method(request)
@@ -228,14 +228,14 @@ async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any, None]:
             call.cancel()
 
 
-async def _answers_here(answers: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+async def _answers_here(responses: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
     try:
-        async for message in answers:
+        async for message in responses:
             yield message
     except CALL_FAILURES as failure:
         raise error_from_failure(failure) from None
     finally:
-        await answers.aclose()
+        await responses.aclose()
 
 
 async def converted(convert: Callable[[Any], T], others: AsyncGenerator[Any, None], *first: Any) -> AsyncGenerator[T, None]:

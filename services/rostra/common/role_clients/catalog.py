@@ -53,7 +53,7 @@ class ReadOptions(Struct, frozen=True):
 
 
 class Result(Struct, Generic[T], frozen=True):
-    """An answer with the log index of its last change, and the freshness of the server's state."""
+    """A response with the log index of its last change, and the freshness of the server's state."""
 
     value: T
     index: int
@@ -84,23 +84,23 @@ class CatalogClient(ServerClient):
 
     async def list_datacenters(self) -> Sequence[Datacenter]:
         """The known datacenters, nearest first."""
-        answer = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(), Repeat.AT_EACH_SERVER, timeout_s=QUICK_S)
-        return [Datacenter(each.name, tuple(each.servers), each.link_id, each.link_state) for each in answer.known]
+        response = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(), Repeat.AT_EACH_SERVER, timeout_s=QUICK_S)
+        return [Datacenter(each.name, tuple(each.servers), each.link_id, each.link_state) for each in response.known]
 
     async def list_inventory(self, options: ReadOptions = DEFAULT) -> Result[catalog_pb2.ListInventoryResponse]:
         """A line for each service name. It stays a message, because it is only shown."""
         request = catalog_pb2.ListInventoryRequest(options=options_to_proto(options))
         pages = self._pages("ListInventory", request, wait_s=blocking_s(options))
-        answer = await anext(pages)
+        response = await anext(pages)
         async for page in pages:
-            last = answer.services[-1].name
-            answer.services.extend(each for each in page.services if each.name > last)
-        return result_from(answer, answer.meta)
+            last = response.services[-1].name
+            response.services.extend(each for each in page.services if each.name > last)
+        return result_from(response, response.meta)
 
     async def get_usage(self, options: ReadOptions = DEFAULT) -> Result[catalog_pb2.GetUsageResponse]:
         """The numbers of nodes, services and instances."""
-        answer = await self._call("GetUsage", catalog_pb2.GetUsageRequest(options=options_to_proto(options)), wait_s=blocking_s(options))
-        return result_from(answer, answer.meta)
+        response = await self._call("GetUsage", catalog_pb2.GetUsageRequest(options=options_to_proto(options)), wait_s=blocking_s(options))
+        return result_from(response, response.meta)
 
     async def update_coordinate(self, update: CoordinateUpdate) -> int:
         """Stores the coordinate of a node. Returns the log index of the write."""
@@ -164,8 +164,8 @@ class CatalogClient(ServerClient):
 
     async def describe_wan_pool(self) -> tuple[Sequence[str], Mapping[str, Coordinate]]:
         """The datacenters in the WAN pool, and the coordinates of its members. Servers before version 0.7 send no coordinates."""
-        answer = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(wan_pool=True), Repeat.AT_EACH_SERVER)
-        return tuple(answer.datacenters), {each.name: coordinate_from_proto(each.coordinate) for each in answer.coordinates}
+        response = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(wan_pool=True), Repeat.AT_EACH_SERVER)
+        return tuple(response.datacenters), {each.name: coordinate_from_proto(each.coordinate) for each in response.coordinates}
 
     async def fire_event(self, event: Event) -> int:
         """Sends a user event to every agent of the datacenter. Returns its Lamport time. An agent keeps a repeated event once."""
@@ -189,7 +189,7 @@ def blocking_s(options: ReadOptions) -> float:
 
 
 def result_from(value: T, meta: common_pb2.ReadMeta) -> Result[T]:
-    """An answer with the freshness that the server said."""
+    """A response with the freshness that the server said."""
     return Result(value, meta.index, meta.known_leader, meta.last_contact_ms, consistency_from_proto(meta.consistency), meta.may_hide)
 
 

@@ -31,8 +31,8 @@ from rostra.common.model.proto_topics import entry_from_proto
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import Entry
 from rostra.common.role_clients.messages import (
-    BarrierAnswer,
     BarrierRequest,
+    BarrierResponse,
     Delta,
     Ended,
     Keep,
@@ -164,13 +164,13 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.received = 0
         self._unread: deque[catalog_stream_pb2.WatchResponse] = deque()
         self.batches = False
-        self.fresh_answers = False
+        self.fresh_responses = False
         """Whether a question can carry its consistency."""
         self.marks_merged_deltas = False
         self.finds_addresses = False
         """Whether the server has a topic for each address."""
         self.tells_changes = False
-        """Whether the server confirms kept answers, and tells when they change."""
+        """Whether the server confirms kept responses, and tells when they change."""
         self.relation = Relation.SAME
         self.place = Place()
         self.watches_tokens = False
@@ -182,7 +182,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         super()._accept(message)
         self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # an older server compares nothing
         self.batches = message.batches
-        self.fresh_answers = message.fresh_answers
+        self.fresh_responses = message.fresh_answers
         self.finds_addresses = message.finds_addresses
         self.marks_merged_deltas = message.marks_merged_deltas
         self.tells_changes = message.tells_changes
@@ -357,7 +357,7 @@ async def _watch_event(message: catalog_stream_pb2.WatchResponse) -> WatchEvent 
         case "ended":
             return Ended(message.ended.subscription, error_from_detail(message.ended.error))
         case "barrier_reached":
-            return _barrier_answer(message.barrier_reached)
+            return _barrier_response(message.barrier_reached)
         case "kept":
             return KeptNotice(message.kept.mark, message.kept.changed_index, message.kept.confirmed)
         case "tokens":
@@ -374,8 +374,8 @@ async def _entries(messages: Sequence[catalog_stream_pb2.TopicEntry]) -> tuple[E
     return tuple([entry_from_proto(message) async for message in in_slices(messages)])
 
 
-def _barrier_answer(message: catalog_stream_pb2.BarrierReached) -> BarrierAnswer:
-    return BarrierAnswer(message.barrier, message.index, error_from_detail(message.error) if message.HasField("error") else None)
+def _barrier_response(message: catalog_stream_pb2.BarrierReached) -> BarrierResponse:
+    return BarrierResponse(message.barrier, message.index, error_from_detail(message.error) if message.HasField("error") else None)
 
 
 def _contact(message: catalog_stream_pb2.Contact) -> Contact:

@@ -124,14 +124,14 @@ class ConsensusClient:
 
     async def get_status(self, timeout_s: float = HOLD_S) -> ConsensusStatus:
         """The status of the server."""
-        answer = await _call(self._stub.GetStatus, consensus_pb2.ConsensusServiceGetStatusRequest(), timeout_s)
+        response = await _call(self._stub.GetStatus, consensus_pb2.ConsensusServiceGetStatusRequest(), timeout_s)
         return ConsensusStatus(
-            cluster_id=answer.cluster_id,
-            node_id=answer.id.node_id,
-            store_id=answer.id.store_id,
-            state=answer.state,
-            leadership=_leadership(answer.leadership),
-            stats=dict(answer.stats),
+            cluster_id=response.cluster_id,
+            node_id=response.id.node_id,
+            store_id=response.id.store_id,
+            state=response.state,
+            leadership=_leadership(response.leadership),
+            stats=dict(response.stats),
         )
 
     async def get_configuration(self, timeout_s: float = HOLD_S, *, from_leader: bool = False) -> Configuration:

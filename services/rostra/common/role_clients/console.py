@@ -1,5 +1,5 @@
 """Client of ``ConsoleService``: what is wrong, since when, and what changed. Takes and returns the messages of the contract, because the
-answers are only shown."""
+responses are only shown."""
 
 from __future__ import annotations
 
@@ -74,5 +74,5 @@ class ConsoleClient(ServerClient):
 
     async def _ask(self, method: str, request: Any, options: ReadOptions, _kind: type[Response]) -> Response:
         request.read.CopyFrom(options_to_proto(options))
-        answer: Response = await self._call(method, request, wait_s=blocking_s(options))
-        return answer
+        response: Response = await self._call(method, request, wait_s=blocking_s(options))
+        return response

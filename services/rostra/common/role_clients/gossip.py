@@ -28,7 +28,7 @@ LEAVE_TIMEOUT_S: Final = 30.0
 LAN: Final = "lan"
 WAN: Final = "wan"
 KEYS_TIMEOUT_S: Final = 30.0
-"""Key requests go to every member and wait for the answers."""
+"""Key requests go to every member and wait for the responses."""
 
 
 class KeyAction(enum.Enum):
@@ -145,21 +145,21 @@ class GossipClient:
 
     async def get_status(self, timeout_s: float = HOLD_S, *, without_pools: bool = False) -> GossipStatus:
         """The identity of the node, and the status of its pools."""
-        answer = await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=without_pools), timeout=timeout_s))
+        response = await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=without_pools), timeout=timeout_s))
         identity = Identity(
-            name=answer.node.name,
-            id=answer.node.id,
-            datacenter=answer.node.datacenter,
-            address=answer.advertise_address,
-            wan_address=answer.advertise_wan_address,
-            server=answer.server,
+            name=response.node.name,
+            id=response.node.id,
+            datacenter=response.node.datacenter,
+            address=response.advertise_address,
+            wan_address=response.advertise_wan_address,
+            server=response.server,
         )
         pools = {
             _POOL_NAMES[one.pool]: PoolStatus(one.port, one.settled, one.encrypted, dict(one.stats), one.private_keys)
-            for one in answer.pools
+            for one in response.pools
             if one.pool in _POOL_NAMES
         }
-        return GossipStatus(identity, answer.build, pools, answer.pinned_cluster, answer.stays_out, answer.joined_cluster)
+        return GossipStatus(identity, response.build, pools, response.pinned_cluster, response.stays_out, response.joined_cluster)
 
     async def list_members(
         self, pool: str = LAN, status: MemberStatus | None = None, timeout_s: float | None = None, *, name: str = ""
@@ -173,9 +173,9 @@ class GossipClient:
             request = gossip_pb2.ListMembersRequest(pool=_pool(pool), status=wanted, paged=True, after=after, name=name)
             return answer_of(self._stub.ListMembers(request, timeout=timeout_s or HOLD_S))
 
-        async for answer in all_pages(ask, lambda answer: str(answer.members[-1].name)):
-            members += map(member_from_proto, answer.members)
-            settled = answer.settled
+        async for response in all_pages(ask, lambda response: str(response.members[-1].name)):
+            members += map(member_from_proto, response.members)
+            settled = response.settled
         return members, settled
 
     async def watch_members(self, pool: str = LAN, on_heartbeat: Callable[[], None] | None = None) -> AsyncIterator[MemberEvent]:
@@ -203,8 +203,8 @@ class GossipClient:
     async def join_each(self, addresses: Sequence[str], pool: str = LAN, timeout_s: float = JOIN_TIMEOUT_S) -> JoinOutcome:
         """As ``join``, but also returns the reason of each failure."""
         request = gossip_pb2.JoinRequest(pool=_pool(pool), addresses=addresses)
-        answer = await answer_of(self._stub.Join(request, timeout=timeout_s))
-        return JoinOutcome(answer.joined, {failure.address: failure.reason for failure in answer.failures})
+        response = await answer_of(self._stub.Join(request, timeout=timeout_s))
+        return JoinOutcome(response.joined, {failure.address: failure.reason for failure in response.failures})
 
     async def leave(
         self, pool: str | None = None, timeout_s: float = LEAVE_TIMEOUT_S, *, stays_out: bool = False, keeps_cluster: bool = False
@@ -267,8 +267,8 @@ class GossipClient:
     ) -> KeyList:
         """The gossip keys, and how many members have each of them. ``only``: as in ``change_key``."""
         request = gossip_pb2.ListKeysRequest(pool=_pool(pool), relay_factor=relay_factor, local_only=local_only, only=only)
-        answer = await answer_of(self._stub.ListKeys(request, timeout=timeout_s))
-        return KeyList(dict(answer.keys), dict(answer.primary_keys), answer.members, dict(answer.errors))
+        response = await answer_of(self._stub.ListKeys(request, timeout=timeout_s))
+        return KeyList(dict(response.keys), dict(response.primary_keys), response.members, dict(response.errors))
 
     async def change_key(
         self,
@@ -284,8 +284,8 @@ class GossipClient:
         datagram each, and no other member sees the key. Repeat the call for those that did not answer."""
         number = gossip_pb2.KeyAction.ValueType(action.value)
         request = gossip_pb2.ChangeKeyRequest(action=number, key=key, pool=_pool(pool), relay_factor=relay_factor, only=only)
-        answer = await answer_of(self._stub.ChangeKey(request, timeout=timeout_s))
-        return KeyChange(answer.members, answer.responses, dict(answer.errors))
+        response = await answer_of(self._stub.ChangeKey(request, timeout=timeout_s))
+        return KeyChange(response.members, response.responses, dict(response.errors))
 
     async def set_keys(self, keys: Sequence[bytes], timeout_s: float = HOLD_S) -> None:
         """Stores and uses these keys, primary first, in all pools of the node. From then on, it ignores Serf's key queries."""
@@ -304,8 +304,8 @@ class GossipClient:
             request = gossip_pb2.ListCoordinatesRequest(pool=_pool(pool), paged=True, after=after, name=name)
             return answer_of(self._stub.ListCoordinates(request, timeout=timeout_s))
 
-        async for answer in all_pages(ask, lambda answer: str(answer.coordinates[-1].name)):
-            found |= coordinates_from_proto(answer.coordinates)
+        async for response in all_pages(ask, lambda response: str(response.coordinates[-1].name)):
+            found |= coordinates_from_proto(response.coordinates)
         return found
 
 

@@ -82,7 +82,7 @@ class HeldChannel:
         end = clock() + at_most_s
         while True:
             try:
-                answer = await attempt()
+                response = await attempt()
             except aio.AioRpcError as error:
                 if not was_not_begun(error):
                     if not _is_lost(error):
@@ -94,7 +94,7 @@ class HeldChannel:
                     raise
             else:
                 self._missed_at = -math.inf
-                return answer
+                return response
             await asyncio.sleep(RETRY_S)
 
     def _may_wait(self, now: float) -> bool:
@@ -114,7 +114,7 @@ def _is_lost(error: aio.AioRpcError) -> bool:
 
 
 class _Stream:
-    """A call that begins when its answers are read."""
+    """A call that begins when its responses are read."""
 
     def __init__(self, begin: Callable[[], Awaitable[Any]], hold: Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]) -> None:
         self._begin = begin
@@ -126,10 +126,10 @@ class _Stream:
             self._call.cancel()
 
     async def __aiter__(self) -> AsyncIterator[Any]:
-        answer = await self._hold(self._first)
-        while answer is not aio.EOF:
-            yield answer
-            answer = await self._call.read()
+        response = await self._hold(self._first)
+        while response is not aio.EOF:
+            yield response
+            response = await self._call.read()
 
     async def _first(self) -> Any:
         self._call = await self._begin()

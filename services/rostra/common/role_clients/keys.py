@@ -10,7 +10,7 @@ from grpc import aio
 from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix, ListedKeys
+from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix, ListedKeys
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction, TransactionResult
 from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto_keys import key_value_from_proto, transaction_result_from_proto, transaction_to_proto
@@ -24,7 +24,7 @@ from rostra.v1 import common_pb2, keys_pb2
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 
 FEW: Final = 4
-"""So many keys of the largest size fit into the answer of a single call, which costs less than a stream."""
+"""So many keys of the largest size fit into the response of a single call, which costs less than a stream."""
 
 
 class Outcome(Struct, frozen=True):
@@ -50,8 +50,10 @@ class KeyValueClient(ServerClient):
 
     async def get(self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT) -> keys_pb2.GetKeysResponse:
         """The message with at most 1024 keys. It may have fewer results than there are ``keys``: ask again for the rest."""
-        answer: keys_pb2.GetKeysResponse = await self._call("GetKeys", keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys))
-        return answer
+        response: keys_pb2.GetKeysResponse = await self._call(
+            "GetKeys", keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys)
+        )
+        return response
 
     async def find(self, wanted: Sequence[bytes | KeyPrefix], consistency: Consistency, tokens: Sequence[str] = ()) -> FoundKeys:
         """``get`` as domain values. Raises ``PermissionDenied`` if the token lost a right that it had when the request was checked. With
@@ -66,21 +68,21 @@ class KeyValueClient(ServerClient):
             assert isinstance(each, KeyPrefix), "prefixes follow the keys"
             request.prefixes.add(prefix=each.prefix, names_only=each.names_only, separator=each.separator)
         try:
-            answer = await self._call("GetKeys", request)
+            response = await self._call("GetKeys", request)
         except PermissionDenied:
             if not tokens:
                 raise
             return FoundKeys([None] * len(wanted), Contact())  # an older server has refused the token of the task
-        if request.prefixes and not answer.by_own_tokens:
+        if request.prefixes and not response.by_own_tokens:
             return FoundKeys([None] * len(wanted), Contact())  # an older server has ignored them
-        if not answer.results:
+        if not response.results:
             raise Unavailable("the catalog answered without a key")
-        found = [_found(each) for each in answer.results]
+        found = [_found(each) for each in response.results]
         if not tokens and None in found:
-            raise PermissionDenied(answer.results[found.index(None)].refusal)
-        if tokens and not answer.by_own_tokens:
+            raise PermissionDenied(response.results[found.index(None)].refusal)
+        if tokens and not response.by_own_tokens:
             found = [each if secret == TOKEN.get() else None for each, secret in zip(found, tokens, strict=False)]
-        return FoundKeys(found, _contact(answer.meta))
+        return FoundKeys(found, _contact(response.meta))
 
     async def list(
         self,
@@ -139,13 +141,13 @@ class KeyValueClient(ServerClient):
     async def versions(self, request: keys_pb2.ListKeyVersionsRequest, consistency: Consistency) -> keys_pb2.ListKeyVersionsResponse:
         """A page of the history of keys."""
         request.consistency = _level(consistency)
-        answer: keys_pb2.ListKeyVersionsResponse = await self._call("ListKeyVersions", request)
-        return answer
+        response: keys_pb2.ListKeyVersionsResponse = await self._call("ListKeyVersions", request)
+        return response
 
     async def history_prefixes(self, consistency: Consistency) -> keys_pb2.ListHistoryPrefixesResponse:
         request = keys_pb2.ListHistoryPrefixesRequest(consistency=_level(consistency))
-        answer: keys_pb2.ListHistoryPrefixesResponse = await self._call("ListHistoryPrefixes", request)
-        return answer
+        response: keys_pb2.ListHistoryPrefixesResponse = await self._call("ListHistoryPrefixes", request)
+        return response
 
     async def change_history(self, change: keys_pb2.HistoryChange) -> int:
         """Returns the log index."""
@@ -156,8 +158,8 @@ class KeyValueClient(ServerClient):
     ) -> tuple[int, TransactionResult]:
         """Applies all operations together, or none. Returns the log index and the result, which has the errors if nothing was changed."""
         request = keys_pb2.TransactRequest(transaction=transaction_to_proto(transaction), consistency=_level(consistency))
-        answer = await self._call("Transact", request, Repeat.WITH_ID, request_id=request_id)
-        return answer.index, _result(answer)
+        response = await self._call("Transact", request, Repeat.WITH_ID, request_id=request_id)
+        return response.index, _result(response)
 
     async def read(
         self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT
@@ -199,5 +201,5 @@ def _records(part: keys_pb2.ListKeyValuesResponse) -> Sequence[KeyValue]:
     return [*map(key_value_from_proto, part.records), *map(KeyValue, part.names[:])]
 
 
-def _result(answer: keys_pb2.TransactResponse | keys_pb2.StreamTransactionResponse) -> TransactionResult:
-    return transaction_result_from_proto(answer.result)
+def _result(response: keys_pb2.TransactResponse | keys_pb2.StreamTransactionResponse) -> TransactionResult:
+    return transaction_result_from_proto(response.result)

@@ -19,14 +19,14 @@ class MaintenanceClient(ServerClient):
         """Returns when the agent of the node has stored the change. Raises ``Conflict`` if it has not, and will not."""
         request = maintenance_pb2.OrderMaintenanceRequest(node=node, service_id=service_id, enable=enable, reason=reason)
         # A second attempt could answer that nothing was changed, although the first one has done it.
-        answer = await self._call("OrderMaintenance", request, Repeat.NEVER, wait_s=FETCH_S + REPORT_S)
+        response = await self._call("OrderMaintenance", request, Repeat.NEVER, wait_s=FETCH_S + REPORT_S)
         if not self._datacenter:
-            await self._servers.catch_up(answer.index)
+            await self._servers.catch_up(response.index)
 
     async def fetch(self, node: str) -> Sequence[MaintenanceOrder]:
         """The orders for the node that have no report yet, the oldest first."""
-        answer = await self._call("FetchMaintenanceOrders", maintenance_pb2.FetchMaintenanceOrdersRequest(node=node))
-        return [MaintenanceOrder(each.id, each.service_id, each.service_name, each.enable, each.reason) for each in answer.orders]
+        response = await self._call("FetchMaintenanceOrders", maintenance_pb2.FetchMaintenanceOrdersRequest(node=node))
+        return [MaintenanceOrder(each.id, each.service_id, each.service_name, each.enable, each.reason) for each in response.orders]
 
     async def report(self, node: str, order_id: bytes, refusal: str = "") -> None:
         """``refusal``: why the agent changed nothing; empty: it has stored the change."""

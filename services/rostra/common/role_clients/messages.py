@@ -18,7 +18,7 @@ from rostra.errors import RostraError
 UNASKED: Final = 0
 """Barrier number 0: a progress message without a request, for the watcher's own writes."""
 ALL_MARKS: Final = 0
-"""The mark in a notice about all kept answers."""
+"""The mark in a notice about all kept responses."""
 REPORT_S: Final = 1.0
 """A server reports its freshness at this interval, unless a ``Pace`` permits a longer one."""
 IDLE_REPORT_S: Final = 4.0
@@ -32,7 +32,7 @@ class Subscribe:
     """Starts watching ``topic`` with the permissions of a token; empty: the anonymous token. The server resumes after ``resume_index`` of
     that cluster if it can, and if the token may still see ``visible_set``. Otherwise, and for index 0, it sends a snapshot.
     ``once``: the present content is enough. ``may_share``: the server may use ``SnapshotPart.like`` and ``Delta.also``.
-    ``max_bytes``: the server may refuse a topic whose view would be larger. ``consistency``: how fresh the answer to ``once`` should be.
+    ``max_bytes``: the server may refuse a topic whose view would be larger. ``consistency``: how fresh the response to ``once`` should be.
     ``mark``: the server confirms that answer, as after ``Keep``."""
 
     subscription: int
@@ -49,7 +49,7 @@ class Subscribe:
 
 
 class Keep(Struct, frozen=True):
-    """Asks whether the answer with this index is still right, and for one ``KeptNotice`` when it no longer is."""
+    """Asks whether the response with this index is still right, and for one ``KeptNotice`` when it no longer is."""
 
     mark: int
     topic: Topic
@@ -102,7 +102,7 @@ class SnapshotPart(Struct, frozen=True):
     packed_bytes: int = 0
     """Size of the entries in the message, if they came packed."""
     fresh: bool = False
-    """Whether the answer is as fresh as its question demands."""
+    """Whether the response is as fresh as its question demands."""
     stamp: int = 0
     """The stamp of the log entry at ``index``; 0: unknown."""
 
@@ -139,7 +139,7 @@ class Ended(Struct, frozen=True):
     error: RostraError
 
 
-class BarrierAnswer(Struct, frozen=True):
+class BarrierResponse(Struct, frozen=True):
     """A barrier is reached at ``index`` or later, unless there is an error. Number 0 is a progress message for a write of this process,
     without a barrier."""
 
@@ -149,14 +149,14 @@ class BarrierAnswer(Struct, frozen=True):
 
 
 class KeptNotice(Struct, frozen=True):
-    """A kept answer is confirmed, or its topic changed at ``changed_index``. With neither, the server has forgotten the answer."""
+    """A kept response is confirmed, or its topic changed at ``changed_index``. With neither, the server has forgotten the response."""
 
     mark: int
     changed_index: int = 0
     is_confirmed: bool = False
 
 
-WatchEvent: TypeAlias = KeptNotice | SnapshotPart | Delta | Resumed | Ended | BarrierAnswer | Contact | TokenStates
+WatchEvent: TypeAlias = KeptNotice | SnapshotPart | Delta | Resumed | Ended | BarrierResponse | Contact | TokenStates
 
 
 class WriteResult(Struct, frozen=True):

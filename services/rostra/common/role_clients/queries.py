@@ -46,8 +46,8 @@ class QueryClient(ServerClient):
     async def create(self, query: PreparedQuery, *, request_id: bytes = b"") -> tuple[str, int]:
         """Stores a new query, which has no ID yet. Returns its ID, and the log index."""
         request = queries_pb2.CreateQueryRequest(query=query_to_proto(query))
-        answer = await self._call("CreateQuery", request, Repeat.WITH_ID, request_id=request_id)
-        return answer.id, answer.index
+        response = await self._call("CreateQuery", request, Repeat.WITH_ID, request_id=request_id)
+        return response.id, response.index
 
     async def update(self, query: PreparedQuery) -> int:
         """Replaces the whole definition of the query with that ID. Returns the log index. Raises ``NotFound``."""
@@ -92,13 +92,13 @@ class QueryClient(ServerClient):
             without_check_outputs=without_outputs,
         )
         # The server asks other datacenters only within the time in the header, so a short hold time must not be that time.
-        answer = await self._call("ExecuteQuery", request, timeout_s=timeout_s or call_limit_s(self._servers.hold_s))
-        instances = [instance_from_proto(instance) async for instance in in_slices(answer.instances)]
-        found = Found(answer.service, instances, answer.dns_ttl, answer.datacenter, answer.failovers, answer.sorted)
-        return result_from(found, answer.meta)
+        response = await self._call("ExecuteQuery", request, timeout_s=timeout_s or call_limit_s(self._servers.hold_s))
+        instances = [instance_from_proto(instance) async for instance in in_slices(response.instances)]
+        found = Found(response.service, instances, response.dns_ttl, response.datacenter, response.failovers, response.sorted)
+        return result_from(found, response.meta)
 
     async def explain(self, query: str, options: ReadOptions = DEFAULT) -> Result[PreparedQuery]:
         """The query that this ID or name selects, with its template filled in. Raises ``NotFound``."""
         request = queries_pb2.ExplainQueryRequest(options=options_to_proto(options), query=query)
-        answer = await self._call("ExplainQuery", request)
-        return result_from(query_from_proto(answer.query), answer.meta)
+        response = await self._call("ExplainQuery", request)
+        return result_from(query_from_proto(response.query), response.meta)

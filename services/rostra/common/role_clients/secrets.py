@@ -129,8 +129,8 @@ class SecretsClient(ServerClient):
 
     async def replace_token(self, secret: str) -> None:
         """Gives the caller's management token this secret."""
-        answer = await self._call("ReplaceManagementSecret", secrets_pb2.ReplaceManagementSecretRequest(secret_id=secret), Repeat.NEVER)
-        await self._servers.catch_up(answer.index)
+        response = await self._call("ReplaceManagementSecret", secrets_pb2.ReplaceManagementSecretRequest(secret_id=secret), Repeat.NEVER)
+        await self._servers.catch_up(response.index)
 
     async def export(self) -> str:
         """The text of a present ``cluster.json``."""
@@ -147,8 +147,8 @@ class SecretsClient(ServerClient):
 
     async def recovery_mark(self) -> RecoveryMark:
         """Reflects every acknowledged write. A server before version 0.5 answers with ``Unsupported``."""
-        answer = await self._call("GetRecoveryMark", secrets_pb2.GetRecoveryMarkRequest())
-        return RecoveryMark(answer.mark, answer.backup_key)
+        response = await self._call("GetRecoveryMark", secrets_pb2.GetRecoveryMarkRequest())
+        return RecoveryMark(response.mark, response.backup_key)
 
 
 def _status(message: secrets_pb2.SecretsStatus) -> SecretsStatus:

@@ -24,8 +24,8 @@ class SessionClient(ServerClient):
         """Begins a session. Returns its ID, and the log index. Raises ``BadRequest`` or ``Conflict`` if its node or checks do not permit
         it."""
         request = sessions_pb2.CreateSessionRequest(session=session_to_proto(session))
-        answer = await self._call("CreateSession", request, Repeat.WITH_ID, request_id=request_id)
-        return answer.id, answer.index
+        response = await self._call("CreateSession", request, Repeat.WITH_ID, request_id=request_id)
+        return response.id, response.index
 
     async def destroy(self, session_id: str) -> int:
         """Ends a session. An unknown one is no error. Returns the log index."""
@@ -34,8 +34,8 @@ class SessionClient(ServerClient):
     async def renew(self, session_id: str, timeout_s: float = 0.0) -> tuple[Session, float | None]:
         """Starts the time to live again. Returns the session, and the seconds until it ends if it has a time to live. Raises
         ``NotFound``."""
-        answer = await self._call("RenewSession", sessions_pb2.RenewSessionRequest(id=session_id), timeout_s=timeout_s)
-        return session_from_proto(answer.session), answer.ends_in_ms / 1000 or None
+        response = await self._call("RenewSession", sessions_pb2.RenewSessionRequest(id=session_id), timeout_s=timeout_s)
+        return session_from_proto(response.session), response.ends_in_ms / 1000 or None
 
     async def renew_all(self, session_ids: Sequence[str], timeout_s: float = 0.0) -> set[str]:
         """Renews at most ``MAX_RENEWED`` sessions. Returns the IDs of those that have ended."""
@@ -44,6 +44,6 @@ class SessionClient(ServerClient):
     async def list(
         self, options: common_pb2.ReadOptions | None = None, *, session_id: str = "", node: str = ""
     ) -> tuple[Sequence[Session], common_pb2.ReadMeta]:
-        """The session with that ID, or the sessions of a node, or all, and how fresh the answer is."""
-        answer = await self._call("ListSessions", sessions_pb2.ListSessionsRequest(options=options, id=session_id, node=node))
-        return [session_from_proto(session) for session in answer.sessions], answer.meta
+        """The session with that ID, or the sessions of a node, or all, and how fresh the response is."""
+        response = await self._call("ListSessions", sessions_pb2.ListSessionsRequest(options=options, id=session_id, node=node))
+        return [session_from_proto(session) for session in response.sessions], response.meta

@@ -64,9 +64,9 @@ class SnapshotClient(ServerClient):
         try:
             if await _send_all(call, chunks):
                 await call.done_writing()
-            while (answer := await _next(call)) is not None:
-                if answer.HasField("restored"):
-                    result = answer.restored
+            while (response := await _next(call)) is not None:
+                if response.HasField("restored"):
+                    result = response.restored
                     findings = tuple(
                         Finding(each.kind, each.name, each.problem, each.is_kept, each.is_internal) for each in result.findings
                     )
@@ -83,7 +83,7 @@ class SnapshotClient(ServerClient):
                         tuple(result.revived),
                     )
                     return
-                yield RestoreProgress(answer.progress.done_bytes, answer.progress.total_bytes)
+                yield RestoreProgress(response.progress.done_bytes, response.progress.total_bytes)
             raise Unavailable("the server ended the restore without an answer")
         finally:
             call.cancel()
@@ -97,8 +97,8 @@ class SnapshotClient(ServerClient):
         try:
             first.header.CopyFrom(request_header(self._datacenter, hold_s))
             await _write(call, first)
-            answer = await _next(call)
-            if first.HasField("revived") and answer is not None and not answer.accepted.knows_revived:
+            response = await _next(call)
+            if first.HasField("revived") and response is not None and not response.accepted.knows_revived:
                 raise Unsupported(
                     "nothing was restored: to name policies, roles, auth methods or binding rules, every server needs version 0.5"
                 )

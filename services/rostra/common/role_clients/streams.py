@@ -24,7 +24,7 @@ Response = TypeVar("Response")
 M = TypeVar("M", bound=Message)
 
 HELLO_TIMEOUT_S: Final = 1.0
-"""The maximum wait for the server's Hello. A server without an answer counts as failed."""
+"""The maximum wait for the server's Hello. A server without a response counts as failed."""
 HELLO_STEPS: Final = 40
 """That time is counted in so many steps, each in another turn of the event loop. Opening a stream takes about fifteen turns, so a process
 with a slow loop would otherwise give up on every server."""
@@ -99,8 +99,8 @@ class BidiStream(Generic[Request, Response]):
             raise _unless_own(error) from None
         if message is aio.EOF:
             raise Unavailable("the server ended the stream")
-        answer: Response = readable(message)
-        return answer
+        response: Response = readable(message)
+        return response
 
     def _accept(self, message: Any) -> None:
         if not message.HasField("hello"):

@@ -17,6 +17,6 @@
 ``caller``              the token that the present task acts for
 ``pages``               lists that are larger than a message
 ``fragments``           encoded records, which are concatenated to form a list
-``first_answer``        one request to several servers, for reads that must not wait for one that hangs
+``first_response``        one request to several servers, for reads that must not wait for one that hangs
 ``hold_time``           how long a request waits for a leader
 """

@@ -9,7 +9,7 @@ import grpc
 from grpc import aio
 
 from rostra.common.rpc.caller import CLIENT, CLIENT_KEY, TOKEN, TOKEN_KEY
-from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES, Channel
+from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES, Channel
 from rostra.common.rpc.status import MAX_OWN_TEXT_BYTES, OWN_USER_AGENT
 from rostra.common.rpc.targets import host_name, to_target
 from rostra.common.tracing.steps import STEP
@@ -25,7 +25,7 @@ VANISHED_S: Final = 4.0
 """A connection between roles is closed if the other host acknowledges nothing for this long. The role may have moved."""
 
 OPTIONS: Final = (
-    ("grpc.max_receive_message_length", MAX_ANSWER_BYTES),
+    ("grpc.max_receive_message_length", MAX_RESPONSE_BYTES),
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     # The pauses between attempts. A role that was killed and started again must be reachable again within 2 s.
     ("grpc.initial_reconnect_backoff_ms", 50),
@@ -84,10 +84,10 @@ def connect_to_provider(address: str, credentials: grpc.ChannelCredentials, name
 
 
 def connect_outside(
-    target: str, credentials: grpc.ChannelCredentials | None = None, *, max_answer_bytes: int = MAX_ANSWER_BYTES
+    target: str, credentials: grpc.ChannelCredentials | None = None, *, max_response_bytes: int = MAX_RESPONSE_BYTES
 ) -> aio.Channel:
     """A channel to a server that is not rostra's. Its calls carry no token: it must not learn them."""
-    limits = {"grpc.max_receive_message_length": max_answer_bytes, "grpc.max_send_message_length": -1}
+    limits = {"grpc.max_receive_message_length": max_response_bytes, "grpc.max_send_message_length": -1}
     options = [*(dict(OPTIONS) | limits).items()]  # gRPC takes the first value of an option that is there twice
     if credentials is None:
         return aio.insecure_channel(to_target(target), options=options)

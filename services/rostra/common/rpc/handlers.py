@@ -252,7 +252,7 @@ def _role_of(behaviour: Any) -> str:
 
 
 def count_refusal(service: str, method: str) -> None:
-    """Counts a call that access control refused. Only an answer that is no error must be counted by the method itself."""
+    """Counts a call that access control refused. Only a response that is no error must be counted by the method itself."""
     _REFUSED.labels(service, method).inc()
 
 

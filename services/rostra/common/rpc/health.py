@@ -10,7 +10,7 @@ import grpc
 from grpc import aio
 
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.status import NO_ANSWER
+from rostra.common.rpc.status import NO_RESPONSE
 from rostra.errors import NotFound
 from rostra.standard.health_pb2 import HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse
 
@@ -28,7 +28,7 @@ async def is_only_busy(error: str, connect: Callable[[str], aio.Channel], *addre
 
     gRPC's own threads make the handshake. So it waits behind no request, but fails at a firewall and at a frozen process.
     """
-    if NO_ANSWER not in error:
+    if NO_RESPONSE not in error:
         return False
     for address in addresses:
         async with connect(address) as channel:
@@ -44,8 +44,8 @@ async def is_serving(channel: aio.Channel, service: str = "", timeout_s: float |
     check: Any = channel.unary_unary(
         f"/{SERVICE}/Check", request_serializer=HealthCheckRequest.SerializeToString, response_deserializer=HealthCheckResponse.FromString
     )
-    answer = await check(HealthCheckRequest(service=service), timeout=timeout_s)
-    return answer is not None and answer.status == HealthCheckResponse.SERVING  # None: gRPC could not decode it
+    response = await check(HealthCheckRequest(service=service), timeout=timeout_s)
+    return response is not None and response.status == HealthCheckResponse.SERVING  # None: gRPC could not decode it
 
 
 def only_while(condition: Callable[[], bool], readiness: Readiness) -> Readiness:
@@ -97,6 +97,6 @@ class _Servicer:
         ready = self._readiness.get(service)
         if ready is None:
             return HealthCheckResponse.SERVICE_UNKNOWN if service else HealthCheckResponse.SERVING
-        answer = ready()
-        is_ready = answer if isinstance(answer, bool) else await answer
+        response = ready()
+        is_ready = response if isinstance(response, bool) else await response
         return HealthCheckResponse.SERVING if is_ready else HealthCheckResponse.NOT_SERVING

@@ -28,8 +28,8 @@ from rostra.errors import RostraError, Unsupported
 MAX_MESSAGE_BYTES: Final = 10 << 20
 """Maximum size of a request: the largest command, and a batch of small ones. It limits the memory that an unknown client can make a server
 use for a message. Methods that carry no values of keys take less (``handlers``)."""
-MAX_ANSWER_BYTES: Final = 12 << 20
-"""Maximum size of an answer. Only one with a large value of a key exceeds 4 MiB, which is the default limit of gRPC's clients."""
+MAX_RESPONSE_BYTES: Final = 12 << 20
+"""Maximum size of a response. Only one with a large value of a key exceeds 4 MiB, which is the default limit of gRPC's clients."""
 STREAM_LIMIT: Final = 64
 """Number of messages in flight in each direction of a stream before the sender waits."""
 IN_PROCESS: Final = "in-process"
@@ -123,7 +123,7 @@ class InProcessChannel(Channel):
         return call
 
     async def answers(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
-        """Yields the answers of a method that streams. It runs only while the caller waits for the next one, and in the caller's task. So
+        """Yields the responses of a method that streams. It runs only while the caller waits for the next one, and in the caller's task. So
         it needs no task and no pipe. Not for a method that must notice something meanwhile."""
         behaviour = self._find(method).unary_stream
         try:
@@ -164,7 +164,7 @@ class InProcessChannel(Channel):
     def _answered(self, method: str, message: Any) -> Any:
         if type(message) in (bytes, Encoded):
             message = _response_class(method).FromString(bytes(message))
-        return self._within(message, MAX_ANSWER_BYTES)
+        return self._within(message, MAX_RESPONSE_BYTES)
 
     def _within(self, message: Any, limit: int) -> Any:
         if message.ByteSize() > limit:
@@ -233,7 +233,7 @@ class _UnaryCallable:
 
     def at_once(self, request: Any) -> Any:
         """Calls a method that does not need to wait, without a task, a timer or a turn of the event loop. Returns None if the method would
-        wait, or fails: the caller then makes a normal call, which gives the answer or the error. The method runs without the wrapper from
+        wait, or fails: the caller then makes a normal call, which gives the response or the error. The method runs without the wrapper from
         ``Handlers`` and without the limits of messages, which would cost more than the method itself."""
         if self._behaviour is None:
             # A servicer's method may have a decorator of its own: the wrapper around the bound method is to go, not the one inside.

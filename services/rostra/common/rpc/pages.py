@@ -14,18 +14,18 @@ import msgspec
 from google.protobuf.message import Message
 
 from rostra.common.loop.time_slices import TimeSlice, in_slices
-from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES
+from rostra.common.rpc.inprocess import MAX_RESPONSE_BYTES
 from rostra.errors import BadRequest, Unsupported
 
 PAGE_BYTES: Final = 128 * 1024
 """Most bytes of a page or part, unless it has only one entry. A page takes some milliseconds."""
 CLIENT_BYTES: Final = 4 << 20
 """The largest message that gRPC clients take by default."""
-RAISED_BYTES: Final = MAX_ANSWER_BYTES
+RAISED_BYTES: Final = MAX_RESPONSE_BYTES
 """The largest message that a listener sends. Lists that version 0.4 sent up to this size keep it, for clients that have raised their
 limit."""
 OTHER_FIELDS_BYTES: Final = 1024
-"""The room for the other fields of an answer."""
+"""The room for the other fields of a response."""
 CHUNK: Final = 16
 """Entries that are taken from a table at once."""
 
@@ -166,13 +166,13 @@ def entries_behind(behind: Callable[[K], Sequence[tuple[K, R]]], after: K) -> It
 
 
 async def all_pages(ask: Callable[[str], Awaitable[Any]], last: Callable[[Any], str] | None = None) -> AsyncIterator[Any]:
-    """Yields the answers of ``ask(after)`` until the last page. ``last`` is for lists in which version 0.4 sets only ``more``: it returns
-    the name of the last entry of an answer."""
+    """Yields the responses of ``ask(after)`` until the last page. ``last`` is for lists in which version 0.4 sets only ``more``: it returns
+    the name of the last entry of a response."""
     after = ""
     while True:
-        answer = await ask(after)
-        yield answer
-        after = last(answer) if last is not None and answer.more else answer.next
+        response = await ask(after)
+        yield response
+        after = last(response) if last is not None and response.more else response.next
         if not after:
             return
         await TimeSlice().next()  # a page takes some milliseconds, so other tasks must run in between

@@ -73,7 +73,7 @@ turns an unknown kind into ``Unavailable``. ``error_from_detail`` restores a few
 _NOT_REACHED: Final = re.compile(
     r"failed to connect to all addresses; last error: \w+: (?:ipv[46]:)?(?P<where>\S+): (?:.*(?:error|remote host): (?=[^:]+$))?(?P<why>.+)"
 )
-NO_ANSWER: Final = "the server did not answer in time (i/o timeout)"
+NO_RESPONSE: Final = "the server did not answer in time (i/o timeout)"
 """Clients of Consul know "i/o timeout" and "connection reset": the request may have been done, and they repeat it if that is harmless."""
 
 _TOO_LARGE: Final = re.compile(r"larger than max \((\d+) vs\. (?:1048576|4194304)\)")
@@ -172,7 +172,7 @@ def error_from_detail(detail: common_pb2.ErrorDetail) -> errors.RostraError:
         case "NoServers":
             return errors.NoServers(detail.tried)
         case "Timeout" if detail.message == "Deadline Exceeded":  # an older server passes gRPC's text on
-            return errors.Timeout(NO_ANSWER)
+            return errors.Timeout(NO_RESPONSE)
         case "PermissionDenied" | "NotFound" | "NoPath" | "NotReady" | "Refused" | "UnknownOutcome" | "Resync" | "Timeout" | "Unsupported":
             kind: type[errors.RostraError] = getattr(errors, detail.kind)
             return kind(detail.message)
@@ -221,11 +221,11 @@ def error_from_failure(failure: BaseException) -> BaseException:
     return errors.Unavailable("the channel to the server was closed during the call: connection reset")
 
 
-def readable(answer: T | None) -> T:
-    """Returns the answer of a call. Raises ``Unavailable`` for None, which gRPC returns if it cannot decode the bytes."""
-    if answer is None:
+def readable(response: T | None) -> T:
+    """Returns the response of a call. Raises ``Unavailable`` for None, which gRPC returns if it cannot decode the bytes."""
+    if response is None:
         raise errors.Unavailable("the answer cannot be read: the program at that address is not rostra, or is defective")
-    return answer
+    return response
 
 
 def _with_reason(code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> tuple[tuple[str, Any], ...]:
@@ -286,7 +286,7 @@ def _error_from_status(code: grpc.StatusCode, details: str) -> errors.RostraErro
         case grpc.StatusCode.RESOURCE_EXHAUSTED if (large := _TOO_LARGE.search(details)) is not None:
             return errors.Unsupported(f"a message of {large[1]} bytes is too large for the other process, which has version 0.2")
         case grpc.StatusCode.DEADLINE_EXCEEDED:
-            return kind(NO_ANSWER)
+            return kind(NO_RESPONSE)
         case grpc.StatusCode.UNAVAILABLE if "resol" in details:
             return errors.NotConnected("the server", f"its name cannot be resolved (gRPC says: {details})")
         case grpc.StatusCode.UNAVAILABLE | grpc.StatusCode.CANCELLED:

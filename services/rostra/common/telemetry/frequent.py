@@ -1,6 +1,6 @@
 """Events that a busy process logs for each request.
 
-A log record takes longer to make than many an answer. Where the log is only text, all lines that are passed together share one record.
+A log record takes longer to make than many a response. Where the log is only text, all lines that are passed together share one record.
 """
 
 from __future__ import annotations

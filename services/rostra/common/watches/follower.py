@@ -11,7 +11,7 @@ from rostra.common.watches.types import EVENT, TYPES, Watched, view_of
 
 INDEX_VARIABLE: Final = "CONSUL_INDEX"
 NEEDS_TOKEN_HEADER: Final = "x-rostra-needs-token"  # noqa: S105 (the name of a header)
-"""Marks an answer that lacks entries because its request has no token."""
+"""Marks a response that lacks entries because its request has no token."""
 NO_TOKEN: Final = "the watch has no token, and the anonymous token may not read all that it watches"  # noqa: S105 (an error text)
 SEEN_MAX: Final = 4096
 """IDs of events that are remembered: several times as many as an agent remembers."""
@@ -20,7 +20,8 @@ _encode: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).enc
 
 
 def is_emptied(headers: Container[str], body: bytes) -> bool:
-    """Whether the answer is empty, and a token could change that. A handler would take it for the truth, and could empty a proxy's list."""
+    """Whether the response is empty, and a token could change that. A handler would take it for the truth, and could empty a proxy's
+    list."""
     return NEEDS_TOKEN_HEADER in headers and body.strip() in (b"", b"null", b"[]", b"{}")
 
 
@@ -38,12 +39,13 @@ class Follower:
         self._last = b""
         self._seen: dict[str, None] = {}
 
-    def take(self, index: int, answer: Any) -> bytes:
-        """Returns the input of the handler, one line of JSON, or nothing if the answer is no news. ``answer`` is None for a missing key."""
+    def take(self, index: int, response: Any) -> bytes:
+        """Returns the input of the handler, one line of JSON, or nothing if the response is no news. ``response`` is None for a missing
+        key."""
         self._failures = 0
         # An index that went back belongs to another history: https://developer.hashicorp.com/consul/api-docs/features/blocking
         self.index = index if index >= self.index else 0
-        document = TYPES[self._type].document(answer)
+        document = TYPES[self._type].document(response)
         if self._type == EVENT and not (document := self._new_events(document or [])) and self._last:
             return b""
         # Record by record, so that other threads get their turns during a long list.

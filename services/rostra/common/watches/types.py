@@ -29,11 +29,11 @@ class Watched(NamedTuple):
 
 class WatchType(NamedTuple):
     """``parameters``: the fields of ``Watched`` that the type has. ``view`` reads them, and raises ``BadRequest`` for wrong ones.
-    ``document`` makes what the handler gets from an answer of the agent."""
+    ``document`` makes what the handler gets from a response of the agent."""
 
     parameters: tuple[str, ...]
     view: Callable[[Watched], View]
-    document: Callable[[Any], Any] = lambda answer: answer
+    document: Callable[[Any], Any] = lambda response: response
 
 
 def _keys(records: Sequence[Mapping[str, Any]] | None) -> list[dict[str, Any]] | None:

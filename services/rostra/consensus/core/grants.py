@@ -7,7 +7,7 @@ that any client or reader was told of, and the follower can answer a read withou
   at which the request arrived, and longer by ``CLOCK_RATE_MARGIN``.
 - *No grant outlasts the leader's lease* as it was known when the grant was given. So no other server can be elected before the grant ends.
   A leader that steps down grants no vote before that time either.
-- *Each append states the grant in full.* An append without a grant ends it, and the answer shows that it has ended.
+- *Each append states the grant in full.* An append without a grant ends it, and the response shows that it has ended.
 - *No grant spans a transfer of the leadership or a change of the membership.* A transfer waits until all grants have ended. An append with
   a change states no grant, so the change is committed only when no follower has one.
 """
@@ -21,7 +21,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.consensus.core.lease import CLOCK_RATE_MARGIN
-from rostra.consensus.core.messages import NO_ANSWER, ReadGrant
+from rostra.consensus.core.messages import NO_RESPONSE, ReadGrant
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.core.progress import Progress
 
@@ -78,7 +78,7 @@ class GivenGrants:
                 return False
             given = self._given[peer] = _Given()
         if requested > given.requested or not requested or now > given.requested_at + self._longest_s:
-            given.requested, given.requested_at = requested, now  # an answer that waited for the disk may be older than the last one
+            given.requested, given.requested_at = requested, now  # a response that waited for the disk may be older than the last one
         if round_ < given.ended_by or given.ends_at <= now:
             return False
         given.ends_at, given.ended_by = -math.inf, math.inf
@@ -147,7 +147,7 @@ class HeldGrant:
     def stated(self, term: int, round_: int, grant: ReadGrant | None, now: float) -> None:
         """An append of the leader states the grant. Only the newest statement counts, and none that answers a request from before the last
         start: the leader may have learned from this server that such a grant has ended."""
-        if round_ == NO_ANSWER or (term, round_) < self._stated_in:
+        if round_ == NO_RESPONSE or (term, round_) < self._stated_in:
             return
         self._stated_in = (term, round_)
         is_valid = grant is not None and self._started_at <= grant.requested <= now
@@ -166,7 +166,7 @@ class HeldGrant:
         self._reads += reads
 
     def request(self, now: float) -> float:
-        """The request in an answer to the leader: the time of the answer, or 0 if a grant would not pay."""
+        """The request in a response to the leader: the time of the response, or 0 if a grant would not pay."""
         if now >= self._counted_since + MEASURED_S:
             wanted_from = self._wanted_from * (KEPT_SHARE if self._is_wanted else 1.0)
             self._is_wanted = self._reads >= wanted_from * (now - self._counted_since)

@@ -12,7 +12,7 @@ import msgspec
 
 from rostra.consensus.core.model import Entry, PeerId, SnapshotMeta
 
-NO_ANSWER = 0
+NO_RESPONSE = 0
 """The round of an append that only announces the commit index. The peer does not answer it."""
 
 
@@ -62,7 +62,7 @@ class AppendRequest(Header, frozen=True, tag=True):
     """Entries after ``previous_index``. Without entries it is a heartbeat or a probe.
 
     ``round`` increases with each turn in which the leader sends appends, so that a response identifies the send time that it confirms.
-    ``NO_ANSWER``: the peer does not respond. ``grant``: the peer's read grant; None ends it. ``common_level``: the highest command
+    ``NO_RESPONSE``: the peer does not respond. ``grant``: the peer's read grant; None ends it. ``common_level``: the highest command
     level that every member has told the leader that it understands; 0 if the leader does not know. ``clock_ms``: the servers' wall clock
     (``WallClocks``); 0 if the leader does not tell. ``needed_index``: as ``Core.needed_index``; 0 if the leader does not tell.
     """
@@ -118,7 +118,7 @@ class ReadIndexQuery(Header, frozen=True, tag=True):
 
 
 class ReadIndexReply(Header, frozen=True, tag=True):
-    """The leader's answer. ``index`` is 0 if the leader could not confirm one."""
+    """The leader's response. ``index`` is 0 if the leader could not confirm one."""
 
     context: int
     index: int

@@ -140,7 +140,7 @@ class ReadMode(enum.Enum):
 
 
 class ReadResult(msgspec.Struct, frozen=True):
-    """The answer to ``Core.read_index``: the index to apply before the read, or 0 if this server has no answer."""
+    """The response to ``Core.read_index``: the index to apply before the read, or 0 if this server has no response."""
 
     context: int
     index: int

@@ -34,7 +34,6 @@ class Progress:
         "_since_round",
         "_took_s",
         "acked_round",
-        "answer_s",
         "append_took_s",
         "awaited_index",
         "cannot_write",
@@ -47,6 +46,7 @@ class Progress:
         "match_index",
         "next_index",
         "promised_until",
+        "response_s",
         "sent_commit",
         "snapshot_index",
         "state",
@@ -67,13 +67,13 @@ class Progress:
         self.acked_round = 0
         self.contact_at = now
         self.cannot_write = False
-        """Whether the peer's last answer said that its disk is full."""
-        self.answer_s = math.inf
+        """Whether the peer's last response said that its disk is full."""
+        self.response_s = math.inf
         """Smoothed response time. Infinity until the first response, and after a read round that the peer did not answer."""
         self.promised_until = -math.inf
         self.last_append_round = 0
         self.verify = False
-        """Whether an empty append at the end of the pipeline is due. Its answer shows whether the entries have arrived."""
+        """Whether an empty append at the end of the pipeline is due. Its response shows whether the entries have arrived."""
         self.leaving_at: int | None = None
         """Index of the configuration that removed this peer. None while it is a member."""
         self.entries_sent = 0
@@ -120,7 +120,7 @@ class Progress:
         self._took_s = None if sent_at is None else now - sent_at
         if sent_at is not None:
             took_s = now - sent_at
-            self.answer_s = took_s if self.answer_s == math.inf else self.answer_s + (took_s - self.answer_s) / 8
+            self.response_s = took_s if self.response_s == math.inf else self.response_s + (took_s - self.response_s) / 8
             self.promised_until = max(self.promised_until, promised_until(sent_at, promise_s))
 
     def matched(self, match_index: int) -> bool:
@@ -148,7 +148,7 @@ class Progress:
         self.verify = self.state is PeerState.REPLICATE and self.match_index + 1 < self.next_index
 
     def become_probe(self, next_index: int, round_: int, *, wait: bool = False) -> None:
-        """Returns to one append at a time. ``round_`` is the last round that was sent. ``wait``: only after the peer's next answer."""
+        """Returns to one append at a time. ``round_`` is the last round that was sent. ``wait``: only after the peer's next response."""
         self.state = PeerState.PROBE
         self.next_index = max(next_index, self.match_index + 1)
         self._probe_outstanding = wait

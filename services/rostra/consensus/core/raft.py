@@ -6,8 +6,8 @@ reads no clock, does not access the disk, and gets its random numbers from the c
 Three rules make the protocol safe, and each is kept in one place here:
 
 - *A server claims nothing before it is on disk.* Votes, vote requests and acknowledgements go through ``_send_when_durable``. They are sent
-  when every earlier write has completed. Messages that claim nothing durable (heartbeats and their answers, appends of a leader, pre-votes)
-  are sent at once, so a slow fsync delays only acknowledgements.
+  when every earlier write has completed. Messages that claim nothing durable (heartbeats and their responses, appends of a leader,
+  pre-votes) are sent at once, so a slow fsync delays only acknowledgements.
 - *A leader counts replicas only to commit entries of its own term* (section 3.6.2): ``_advance_commit``.
 - *A lease consists of the promises of a quorum not to vote* (section 6.4.1): ``_is_bound_by_promise`` keeps the promise, ``lease_holds``
   relies on it.
@@ -31,7 +31,7 @@ from rostra.consensus.core.configuration import Configuration, ConfigurationHist
 from rostra.consensus.core.grants import GivenGrants, HeldGrant
 from rostra.consensus.core.lease import CLOCK_RATE_MARGIN, SendTimes
 from rostra.consensus.core.log import Log, LogReader, size_of
-from rostra.consensus.core.messages import NO_ANSWER, Message
+from rostra.consensus.core.messages import NO_RESPONSE, Message
 from rostra.consensus.core.model import (
     ChangeAction,
     Entry,
@@ -112,7 +112,7 @@ class Core:
         self.dropped = 0
         """The number of ignored messages: for another cluster or store, or with entries that do not fit together."""
         self.cannot_write = False
-        """Whether the disk is full. The driver sets it, and the answers to the leader tell it."""
+        """Whether the disk is full. The driver sets it, and the responses to the leader tell it."""
         self.has_diverged = False
         """Whether the leader lacks entries that are committed here. It ends when a leader has all of them."""
         self.holds_back_s = 0.0
@@ -333,8 +333,8 @@ class Core:
         self._append_configuration(self.configuration.with_level(level), now)
 
     def read_index(self, context: int, mode: ReadMode, now: float) -> None:
-        """Asks for an index that is not lower than that of any write acknowledged before this call (section 6.4). The answer is a
-        ``ReadResult`` in a later ``Ready``. A follower without a read grant asks its leader, and gets no answer if a message is lost."""
+        """Asks for an index that is not lower than that of any write acknowledged before this call (section 6.4). The response is a
+        ``ReadResult`` in a later ``Ready``. A follower without a read grant asks its leader, and gets no response if a message is lost."""
         if self.role is Role.LEADER:
             self._read((None, context), mode, now)
         elif index := self.read_at_once(mode, now):
@@ -380,7 +380,7 @@ class Core:
         return index
 
     def forget_read(self, context: int) -> None:
-        """The answer to this read is no longer needed."""
+        """The response to this read is no longer needed."""
         self._forwarded_reads.discard(context)
 
     def change_membership(self, action: ChangeAction, member: Member, now: float, *, only_at_index: int = 0) -> int:
@@ -533,7 +533,7 @@ class Core:
             self._pending_compaction = to_index
 
     def snapshot_sent(self, peer: PeerId, *, delivered: bool) -> None:
-        """Sending a snapshot has ended. At the peer's next answer, the leader probes after the snapshot if it was delivered, otherwise
+        """Sending a snapshot has ended. At the peer's next response, the leader probes after the snapshot if it was delivered, otherwise
         after the match index."""
         progress = self._progress.get(peer)
         if progress is not None and progress.state is PeerState.SNAPSHOT:
@@ -889,7 +889,7 @@ class Core:
     # -- followers (section 3.5) -------------------------------------------------------------------------------------
 
     def _hear_leader(self, sender: PeerId, now: float) -> float:
-        """Handles the contact with the leader of this term. Returns the promise for the answer: no vote for that long from now."""
+        """Handles the contact with the leader of this term. Returns the promise for the response: no vote for that long from now."""
         if self.role is Role.LEADER or self.leader not in (None, sender):
             raise messages.Contradiction(f"two leaders in term {self.term}: {self.leader} and {sender}")
         if self.role is not Role.FOLLOWER:
@@ -921,7 +921,7 @@ class Core:
             self._require_same_history(previous, entries[skipped - 1].term if skipped else request.previous_term)
             entries = entries[skipped:]
         elif self.log.term(previous) != request.previous_term:
-            if request.round != NO_ANSWER:
+            if request.round != NO_RESPONSE:
                 self._reject_append(request, promise_s)
             return
         self.has_diverged &= previous < self.commit_index
@@ -930,7 +930,7 @@ class Core:
             self._take_entries(entries, now)
         if request.commit_index > self.commit_index:
             self.commit_index = max(self.commit_index, min(request.commit_index, last_new))
-        if request.round == NO_ANSWER:
+        if request.round == NO_RESPONSE:
             return
         acknowledgement = messages.AppendResponse(
             *self._header(request.sender),
@@ -1082,7 +1082,7 @@ class Core:
             if peer in asked:
                 self._send_heartbeat(peer, progress, round_)
             elif due_at <= now and progress.sent_commit < min(progress.match_index, self.commit_index):
-                self._send_heartbeat(peer, progress, NO_ANSWER)
+                self._send_heartbeat(peer, progress, NO_RESPONSE)
             if progress.next_index > last_index and progress.sent_commit >= min(progress.match_index, self.commit_index):
                 progress.kept_since = math.inf
             elif due_at > now:
@@ -1116,21 +1116,21 @@ class Core:
 
     def _quickest_quorum(self) -> Sequence[PeerId]:
         """The peers that get a read round: only as many as a quorum needs. They are the same as before, unless others answer twice as fast.
-        If one of them does not answer, all peers soon get a heartbeat, and each answer to it also confirms this round."""
+        If one of them does not answer, all peers soon get a heartbeat, and each response to it also confirms this round."""
         voters = self.configuration.voters
 
         def takes(voter: PeerId) -> tuple[float, PeerId]:
-            return self._progress[voter].answer_s * (0.5 if voter in self._asked else 1.0), voter
+            return self._progress[voter].response_s * (0.5 if voter in self._asked else 1.0), voter
 
         others = sorted((voters & self._progress.keys()) - {self.id}, key=takes)
         return others[: majority(len(voters)) - (self.id in voters)]
 
     def needed_to_commit(self) -> Collection[PeerId]:
-        """The peers whose answers commit the next entry: those with a read grant, and as many others as a quorum needs. Of these, peers
+        """The peers whose responses commit the next entry: those with a read grant, and as many others as a quorum needs. Of these, peers
         that wait for an uncommitted entry come first, then those that have most of the log, then the quickest."""
         voters = self.configuration.voters
         ranks = [
-            (progress.awaited_index <= self.commit_index, -progress.match_index, progress.answer_s, peer)
+            (progress.awaited_index <= self.commit_index, -progress.match_index, progress.response_s, peer)
             for peer, progress in self._progress.items()
             if peer in voters
         ]
@@ -1143,7 +1143,7 @@ class Core:
         for peer in self._asked:
             progress = self._progress.get(peer)
             if progress is not None and progress.acked_round < self._asked_round:
-                progress.answer_s = math.inf
+                progress.response_s = math.inf
 
     def _send_append(self, peer: PeerId, progress: Progress, round_: int, shared: dict[int, list[Entry]]) -> bool:
         """Sends the next entries. Returns False if there is nothing more to send now."""
@@ -1199,7 +1199,7 @@ class Core:
 
     def _send_heartbeat(self, peer: PeerId, progress: Progress, round_: int) -> None:
         """Sends an empty append after the match index. The peer can confirm it without waiting for its disk, whatever else is in flight.
-        With the round ``NO_ANSWER`` it only announces the commit index."""
+        With the round ``NO_RESPONSE`` it only announces the commit index."""
         previous, commit_index = progress.match_index, min(progress.match_index, self.commit_index)
         term = self.log.term(previous)
         progress.sent_commit = max(progress.sent_commit, commit_index)
@@ -1213,7 +1213,7 @@ class Core:
                 previous_index=previous,
                 previous_term=term,
                 commit_index=commit_index,
-                grant=None if round_ == NO_ANSWER else self._grants.of(peer),
+                grant=None if round_ == NO_RESPONSE else self._grants.of(peer),
                 common_level=self._common_level,
                 clock_ms=self.wall.agreed_ms,
                 needed_index=self.needed_index,
@@ -1316,8 +1316,8 @@ class Core:
         return quorum_value([math.inf if voter == self.id else self._progress[voter].contact_at for voter in self.configuration.voters])
 
     def _renew_cut_off(self) -> float:
-        """Recalculates when this leader must step down if it gets no more answers. Each answer can only move this time further away, so an
-        old value may be too early, but never too late. It must be recalculated when the voters change."""
+        """Recalculates when this leader must step down if it gets no more answers. Each response can only move this time further away, so
+        an old value may be too early, but never too late. It must be recalculated when the voters change."""
         self._cut_off_at = self.quorum_contact_at() + self.timing.lease_timeout_s
         return self._cut_off_at
 

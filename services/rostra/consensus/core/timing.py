@@ -27,7 +27,7 @@ class Timing(Struct, frozen=True):
 
 
 READ_PATIENCE_S: Final = 0.02
-"""A read round first goes only to as many peers as a quorum needs. After this time without their answers, it goes to all peers."""
+"""A read round first goes only to as many peers as a quorum needs. After this time without their responses, it goes to all peers."""
 LEARNER_TIMEOUT_S: Final = 5.0
 """A server without a vote forgets a leader that is silent for this long. It is the heartbeat timeout of the highest ``raft_multiplier``,
 because a dev agent's own timeout is no longer than the heartbeat interval of a server with default settings."""

@@ -12,13 +12,13 @@ from rostra.common.rpc.channels import connect_outside
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.etcd import wire_pb2
 
-MAX_ANSWER_BYTES: Final = 384 << 20
+MAX_RESPONSE_BYTES: Final = 384 << 20
 """More than ``log.PAGE`` batches of the largest size. gRPC's own limit is 4 MiB."""
 
 
 def connect_member(endpoint: str, credentials: grpc.ChannelCredentials | None = None) -> aio.Channel:
     """A channel for ``Members``, to HOST:PORT."""
-    return connect_outside(endpoint, credentials, max_answer_bytes=MAX_ANSWER_BYTES)
+    return connect_outside(endpoint, credentials, max_response_bytes=MAX_RESPONSE_BYTES)
 
 
 class Changes(Protocol):

@@ -336,7 +336,7 @@ class EtcdConsensus:
     @property
     def needed_index(self) -> int:
         """As ``Engine.needed_index``. etcd may renew leases while this server cannot read the log, whose end is then unknown. If etcd
-        has not answered since either, the end at its last answer is known."""
+        has not answered since either, the end at its last response is known."""
         is_known = self._knows_end or self._access.answered_at <= self._knew_end_at + DUTIES_S
         return self.view.log.last_index if is_known else UNKNOWN_END
 

@@ -53,7 +53,7 @@ class Finding(Enum):
     """The request may have been carried out, or may still be. Repeat, if that is harmless."""
 
 
-_ANSWER: Final = "etcdserver: "
+_RESPONSE: Final = "etcdserver: "
 """Every error text of etcd begins like this. Other texts are gRPC's, also with the same codes."""
 _LOGIN: Final = ("invalid auth token", "user name is empty", "revision of auth store is old")
 _PASSING: Final = ("too many requests", "no leader")
@@ -84,14 +84,14 @@ class Failure(Exception):
         text = error.details() or error.code().name
         if text.startswith(_TOO_LARGE):
             return cls(text, Finding.REFUSED)
-        if not text.startswith(_ANSWER):
+        if not text.startswith(_RESPONSE):
             return cls(text, Finding.NOT_DONE if text.startswith(_NEVER_SENT) else Finding.OPEN)
         return cls.told(text)
 
     @classmethod
     def told(cls, text: str) -> Failure:
         """The failure for an error text of etcd."""
-        reason = text.rpartition(_ANSWER)[2]
+        reason = text.rpartition(_RESPONSE)[2]
         if reason in _LOGIN:
             return cls(reason, Finding.LOGIN)
         if reason in _PASSING:
@@ -102,7 +102,7 @@ class Failure(Exception):
 
     @property
     def is_final(self) -> bool:
-        """Whether etcd has answered, and a repetition would get the same answer."""
+        """Whether etcd has answered, and a repetition would get the same response."""
         return self.finding in (Finding.REFUSED, Finding.OVER)
 
     @property

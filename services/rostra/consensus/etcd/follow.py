@@ -1,6 +1,6 @@
 """Follows the log in etcd: reads up to its end, then watches it.
 
-Batches also come with the answers to writes and reads, often before the watch reports them. ``take`` adds each once, whichever way it
+Batches also come with the responses to writes and reads, often before the watch reports them. ``take`` adds each once, whichever way it
 comes.
 """
 
@@ -60,7 +60,7 @@ class Follower:
             await self._caught_up.wait()
 
     async def take(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
-        """Adds batches from an answer of etcd, as ``State.take_batches``. If that fails, this server catches up again."""
+        """Adds batches from a response of etcd, as ``State.take_batches``. If that fails, this server catches up again."""
         try:
             try:
                 self.state.take_batches(kvs, is_proven=is_proven)
@@ -74,11 +74,11 @@ class Follower:
         """Takes all batches that etcd has now. Returns False if this server must catch up first. Raises the errors of ``Access``."""
         state = self.state
         while state.is_current:  # else the log may have a hole
-            answer = await self._access.txn(read_request(state.keys, state.log), within_s=within_s)
-            if not answer.succeeded:
+            response = await self._access.txn(read_request(state.keys, state.log), within_s=within_s)
+            if not response.succeeded:
                 self.catch_up_again()
                 break
-            found = answer.responses[0].response_range
+            found = response.responses[0].response_range
             if found.kvs:
                 await self.take(found.kvs, is_proven=True)
             if not found.more:
@@ -147,12 +147,12 @@ class Follower:
         """The next batches. After a failure fewer, at least two: the known one and the next. A busy etcd may be too slow for many large
         ones."""
         try:
-            answer = await self._access.txn(self.state.page_request(self._page))
+            response = await self._access.txn(self.state.page_request(self._page))
         except RostraError:
             self._page = max(2, self._page // 4)
             raise
         self._page = min(PAGE, self._page * 2)
-        return answer
+        return response
 
     async def _watch(self) -> None:
         state, keys = self.state, self.state.keys
@@ -161,24 +161,24 @@ class Follower:
             try:
                 while state.is_current:
                     try:
-                        answer = await self._changes.read()
+                        response = await self._changes.read()
                     except Unavailable:
                         if not self.state.is_current:  # this server has ended the watch itself
                             return
                         raise
                     self._back_off.reset()
                     self._problem = ""
-                    if answer.events:
-                        await self._take_events(answer)
+                    if response.events:
+                        await self._take_events(response)
             finally:
                 self._changes = None
 
-    async def _take_events(self, answer: wire_pb2.WatchResponse) -> None:
+    async def _take_events(self, response: wire_pb2.WatchResponse) -> None:
         try:
-            self.state.take_events(answer)
+            self.state.take_events(response)
         except Unproven:
             if await self.read_to_end(HOLD_S):
-                self.state.take_events(answer)
+                self.state.take_events(response)
         finally:
             self.on_change()
 

@@ -44,7 +44,7 @@ class _KnownGauge(Gauge):
         return [family for family in super().collect() if not math.isnan(family.samples[0].value)]
 
 
-ANSWER_AGE: Final = Gauge("rostra_etcd_answer_age_seconds", "Seconds since any etcd member responded to this server")
+RESPONSE_AGE: Final = Gauge("rostra_etcd_answer_age_seconds", "Seconds since any etcd member responded to this server")
 ANSWERING: Final = Gauge("rostra_etcd_answering_members_count", "etcd members that respond to this server")
 SIZE: Final = _KnownGauge("rostra_etcd_database_bytes", "Size of the largest database among the members of etcd; absent if unknown")
 QUOTA: Final = _KnownGauge(
@@ -72,7 +72,7 @@ class Health:
     async def run(self) -> None:
         """Runs until cancelled. Raises ``Unsupported`` if a member's version is too old when this server starts; later it only warns."""
         clock = asyncio.get_running_loop().time
-        ANSWER_AGE.set_function(lambda: clock() - self._members.answered_at)
+        RESPONSE_AGE.set_function(lambda: clock() - self._members.answered_at)
         SIZE.set_function(lambda: math.nan if self._fullest is None else self._fullest.db_size)
         QUOTA.set_function(lambda: math.nan if self._fullest is None else _quota(self._fullest))
         is_first = True
@@ -116,15 +116,15 @@ class Health:
     async def _ask(self) -> None:
         """Asks every member for its state."""
         endpoints = self._members.endpoints
-        answers = await asyncio.gather(*map(self._members.status, endpoints), return_exceptions=True)
+        responses = await asyncio.gather(*map(self._members.status, endpoints), return_exceptions=True)
         found, refusing = {}, {}
-        for endpoint, answer in zip(endpoints, answers, strict=True):
-            if isinstance(answer, StatusResponse):
-                found[endpoint] = answer
-            elif isinstance(answer, Declined):
-                refusing[endpoint] = answer
-            elif not isinstance(answer, Unavailable):
-                raise answer
+        for endpoint, response in zip(endpoints, responses, strict=True):
+            if isinstance(response, StatusResponse):
+                found[endpoint] = response
+            elif isinstance(response, Declined):
+                refusing[endpoint] = response
+            elif not isinstance(response, Unavailable):
+                raise response
         if refusing and not self._refusing:
             advice = "newer versions of etcd report it only to the role root: watch etcd's own metric etcd_mvcc_db_total_size_in_bytes"
             extra = {"reason": str(next(iter(refusing.values()))), "advice": advice}

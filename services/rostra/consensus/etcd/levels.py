@@ -26,12 +26,12 @@ async def raise_level(state: State, access: Access, level: int, understood: int)
         cluster = Cluster(state.cluster.id, level)
         key = state.keys.cluster
         request = transaction([is_unchanged(key, state.cluster_revision)], [put(key, encode_record(cluster))], [get(key)])
-        answer = await access.txn(request)
-        if answer.succeeded:
-            state.cluster_changed(cluster, answer.header.revision)
-        elif not answer.responses[0].response_range.kvs:
+        response = await access.txn(request)
+        if response.succeeded:
+            state.cluster_changed(cluster, response.header.revision)
+        elif not response.responses[0].response_range.kvs:
             raise NotReady("the log in etcd has lost its cluster ID")
-        for kv in answer.responses[0].response_range.kvs:  # another server was faster
+        for kv in response.responses[0].response_range.kvs:  # another server was faster
             found = decode_record(kv, Cluster)
             if found.id != cluster.id:
                 raise NotReady("the log in etcd has got another cluster ID")

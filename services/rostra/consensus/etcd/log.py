@@ -177,7 +177,7 @@ def _after(log: Log, nonce: bytes, term: int, level: int, kind: int, commands: l
 
 
 def append_request(keys: Keys, log: Log, batch: Batch, election: Election | None = None) -> wire_pb2.TxnRequest:
-    """The transaction that appends the batch. If it fails, its answer has what stands in the way."""
+    """The transaction that appends the batch. If it fails, its response has what stands in the way."""
     free = keys.log(log.last_index + 1)
     conditions = [*has_last(keys, log), is_missing(free)]
     writes, looks = [put(free, encode_batch(batch))], [get(free, keys.log_end, limit=PAGE)]

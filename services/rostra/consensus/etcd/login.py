@@ -45,7 +45,7 @@ class Login:
             raise Failure(str(failure), failure.finding)
 
     def doubt(self, member: Member) -> None:
-        """Logs in again in the background, after a call got no answer. A token names an index of etcd's own log, and etcd holds a call
+        """Logs in again in the background, after a call got no response. A token names an index of etcd's own log, and etcd holds a call
         until it has applied that index. After a restore it never does. A new token is not doubted: etcd is then only slow."""
         if self.token and asyncio.get_running_loop().time() - self._logged_in_at > LONGEST_LOGIN_S:
             self._begin(member)

@@ -56,33 +56,33 @@ class Member:
         await asyncio.gather(*(channel.close() for channel in (self._channel, *self._former)))
 
     async def ask(self, method: Method[Request, Response], request: Request, timeout_s: float, token: str) -> Response:
-        """Raises ``Failure`` if there is no answer, or an error."""
+        """Raises ``Failure`` if there is no response, or an error."""
         call = self._call(method)(request, metadata=_metadata(token), timeout=timeout_s)
         try:
-            answer = await call
+            response = await call
         except aio.AioRpcError as error:
             raise Failure.of(error) from None
         except aio.UsageError as error:  # the channel is closed
             raise Failure(str(error)) from None
-        if not isinstance(answer, method.response):
+        if not isinstance(response, method.response):
             raise Failure(f"{self.endpoint} does not answer as etcd does")
-        return answer
+        return response
 
     async def keep_alive(self, lease: int, timeout_s: float, token: str) -> wire_pb2.LeaseKeepAliveResponse:
         """As ``ask``. etcd has a stream for this; one request on it is enough."""
         call = self._call(LEASE_KEEP_ALIVE)(metadata=_metadata(token), timeout=timeout_s)
         try:
             await call.write(wire_pb2.LeaseKeepAliveRequest(id=lease))
-            answer = await call.read()
+            response = await call.read()
         except aio.AioRpcError as error:
             raise Failure.of(error) from None
         except (asyncio.InvalidStateError, aio.UsageError):  # what gRPC raises for a write to a broken stream
             raise Failure(f"{self.endpoint} ended the call") from None
         finally:
             call.cancel()
-        if not isinstance(answer, wire_pb2.LeaseKeepAliveResponse):
+        if not isinstance(response, wire_pb2.LeaseKeepAliveResponse):
             raise Failure(f"{self.endpoint} ended the call")
-        return answer
+        return response
 
     def watch(self, request: wire_pb2.WatchCreateRequest, token: str) -> Watch:
         """A watch that begins as its context is entered."""
@@ -91,7 +91,7 @@ class Member:
         return watch
 
     def is_heard(self) -> None:
-        """Notes an answer."""
+        """Notes a response."""
         if self._is_silent:
             self._is_silent = False
             log.info("etcd member answers again", extra={"address": self.endpoint})

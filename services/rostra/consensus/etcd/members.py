@@ -1,7 +1,7 @@
 """Calls to an etcd cluster, through whichever member answers.
 
 Each member has a channel of its own, and the choice among them is made here. One channel with all addresses would stay with a member that
-hangs (measured: 12 s without an answer).
+hangs (measured: 12 s without a response).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd import wire_pb2
 
 MOVE_ON_S: Final = 0.7
-"""How long a member may be silent. Then the next one gets the request too. The first attempt stays open: if etcd is only slow, its answer
+"""How long a member may be silent. Then the next one gets the request too. The first attempt stays open: if etcd is only slow, its response
 may still be the first."""
 BYTES_PER_S: Final = 2 << 20
 """A large request gets more time, at this rate. Its copies would only slow etcd down further."""
@@ -66,7 +66,7 @@ class Members:
         """As ``Access.refusal``."""
         self.is_stuck = False
         """As ``Access.is_stuck``."""
-        self._key_answers = 0
+        self._key_responses = 0
         """How many calls about keys etcd has answered."""
         self.is_full = False
         """Whether etcd has had no space for a request since it last granted a lease."""
@@ -141,22 +141,22 @@ class Members:
 
     async def _ask_about_keys(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
         """As ``_ask``. These calls need the login, so only they show whether this server can use etcd."""
-        answers = self._key_answers
+        responses = self._key_responses
         try:
-            answer = await self._ask(method, request, within_s)
+            response = await self._ask(method, request, within_s)
         except (Declined, OutOfSpace) as error:
-            self._key_answers, self.is_stuck = self._key_answers + 1, False
+            self._key_responses, self.is_stuck = self._key_responses + 1, False
             if isinstance(error, Forbidden):
                 self.refusal = str(error)
             raise
         except Unavailable:
-            self.is_stuck |= within_s >= HOLD_S and answers == self._key_answers
+            self.is_stuck |= within_s >= HOLD_S and responses == self._key_responses
             raise
-        self._key_answers, self.is_stuck = self._key_answers + 1, False
-        return answer
+        self._key_responses, self.is_stuck = self._key_responses + 1, False
+        return response
 
     async def _repeat(self, send: Send[Response], within_s: float, *, changes: bool, move_on_s: float = MOVE_ON_S) -> Response:
-        """The first answer. The next attempt begins when one fails, or is silent for ``move_on_s``."""
+        """The first response. The next attempt begins when one fails, or is silent for ``move_on_s``."""
         clock = asyncio.get_running_loop().time
         end = clock() + within_s
         running: set[asyncio.Task[Response]] = set()
@@ -192,7 +192,7 @@ class Members:
     async def _attempt(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
         """One attempt. If the member fails, the next one begins at another member."""
         try:
-            answer = await self._logged_in(send, member, timeout_s)
+            response = await self._logged_in(send, member, timeout_s)
         except Failure as failure:
             if failure.finding is Finding.OVER:
                 self.answered_at, self.is_full = asyncio.get_running_loop().time(), True
@@ -201,7 +201,7 @@ class Members:
             raise
         self.answered_at = asyncio.get_running_loop().time()
         member.is_heard()
-        return answer
+        return response
 
     async def _logged_in(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
         """Sends the request, and again after a login if etcd refuses it for its token."""

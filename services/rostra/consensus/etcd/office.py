@@ -72,7 +72,7 @@ class Office:
 
     @property
     def leads(self) -> bool:
-        """Whether this server is the leader, as far as it can know: its lease may have ended on the way of the last answer."""
+        """Whether this server is the leader, as far as it can know: its lease may have ended on the way of the last response."""
         leader = self._state.leader
         return leader is not None and leader.process == self.own.process and asyncio.get_running_loop().time() < self._held_until
 
@@ -142,10 +142,10 @@ class Office:
         write = put(key, encode_record(self.own), lease=self._lease)
         until, replaced = clock() + DUPLICATE_S, 0
         while True:
-            answer = await self._access.txn(transaction([is_unchanged(key, replaced)], [servers, write], [servers]))
-            kvs = answer.responses[0].response_range.kvs
+            response = await self._access.txn(transaction([is_unchanged(key, replaced)], [servers, write], [servers]))
+            kvs = response.responses[0].response_range.kvs
             found, present = [kv for kv in kvs if kv.key == key], _servers_in(kv for kv in kvs if kv.key != key)
-            if answer.succeeded:
+            if response.succeeded:
                 return present
             if not found:
                 replaced = 0
@@ -153,7 +153,7 @@ class Office:
             other = decode_record(found[0], Server)
             if other.process == self.own.process:
                 if found[0].lease == self._lease:
-                    return present  # an earlier attempt, whose answer was lost
+                    return present  # an earlier attempt, whose response was lost
                 replaced = found[0].mod_revision  # it would end with a former lease
                 continue
             if clock() > until:

@@ -1,8 +1,8 @@
 """Linearizable reads: an index at or above that of every write acknowledged before the question.
 
-A round asks etcd for what comes after the end of this server's log, if that end is still there. Usually that is nothing; else the answer
+A round asks etcd for what comes after the end of this server's log, if that end is still there. Usually that is nothing; else the response
 brings the missing entries along. A round serves every reader that came before it was sent, and only one is on its way at a time. The leader
-has no part in it, and no lease: its clock, or an administrator who revokes the lease, could make such an answer wrong.
+has no part in it, and no lease: its clock, or an administrator who revokes the lease, could make such a response wrong.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from rostra.consensus.etcd.follow import Follower
 from rostra.errors import NoLeader, RostraError
 
 ATTEMPT_S: Final = 2.0
-"""A round without an answer for this long has failed. Its readers ask again."""
+"""A round without a response for this long has failed. Its readers ask again."""
 PAUSE_S: Final = 0.02
 
 

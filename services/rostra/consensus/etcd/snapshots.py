@@ -104,7 +104,7 @@ class Snapshots:
         """Takes the next part from ``waiting``. If etcd refuses its size, only makes the parts smaller."""
         part = bytes(waiting[: self._part_bytes])
         try:
-            answer = await self._access.put(wire_pb2.PutRequest(key=self._state.keys.part(parts.snapshot_id, parts.count), value=part))
+            response = await self._access.put(wire_pb2.PutRequest(key=self._state.keys.part(parts.snapshot_id, parts.count), value=part))
         except TooLarge:
             if len(part) <= LEAST_PART_BYTES:
                 raise
@@ -112,7 +112,7 @@ class Snapshots:
             return
         del waiting[: len(part)]
         parts.count, parts.size, parts.crc32 = parts.count + 1, parts.size + len(part), zlib.crc32(part, parts.crc32)
-        parts.revision = parts.revision or answer.header.revision
+        parts.revision = parts.revision or response.header.revision
 
     async def _name(self, snapshot: Snapshot, parts_revision: int, previous: Snapshot | None, previous_revision: int) -> None:
         """Makes the snapshot the newest one, and deletes what it replaces: older entries, and the snapshots before the last one."""
@@ -125,9 +125,9 @@ class Snapshots:
         writes = [put(keys.snapshot, encode_record(snapshot)), delete(keys.log_start, keys.log(snapshot.log_from))]
         if previous is not None:
             writes.append(delete(keys.parts_start, keys.part(previous.id, 0)))
-        answer = await self._access.txn(transaction(conditions, writes, [get(keys.snapshot)]))
-        if not answer.succeeded:
-            found = answer.responses[0].response_range.kvs
+        response = await self._access.txn(transaction(conditions, writes, [get(keys.snapshot)]))
+        if not response.succeeded:
+            found = response.responses[0].response_range.kvs
             if not found or decode_record(found[0], Snapshot) != snapshot:  # else an earlier attempt has succeeded
                 raise Conflict("another server has stored a snapshot, or etcd was restored")
 
@@ -162,10 +162,10 @@ class Snapshots:
         unpacker, crc32 = zlib.decompressobj(), 0
         corrupt = f"the snapshot of entry {snapshot.index} in etcd is damaged"
         for number in range(snapshot.parts):
-            answer = await self._access.range(wire_pb2.RangeRequest(key=self._state.keys.part(snapshot.id, number)))
-            if not answer.kvs:
+            response = await self._access.range(wire_pb2.RangeRequest(key=self._state.keys.part(snapshot.id, number)))
+            if not response.kvs:
                 raise Unavailable(f"newer snapshots have replaced that of entry {snapshot.index} while it was read")
-            part = answer.kvs[0].value
+            part = response.kvs[0].value
             crc32 = zlib.crc32(part, crc32)
             while part:
                 try:

@@ -126,12 +126,12 @@ class State:
         )
         return transaction((), [wire_pb2.RequestOp(request_range=each) for each in ranges])
 
-    def take_page(self, answer: wire_pb2.TxnResponse) -> Found:
-        """Takes the answer to the last ``page_request``. Raises ``Restored``."""
+    def take_page(self, response: wire_pb2.TxnResponse) -> Found:
+        """Takes the response to the last ``page_request``. Raises ``Restored``."""
         if self.log.last != self._asked_after:  # the page may be older than the log, so it proves nothing
             self.is_current = False  # the log stands still until the next one
             return Found.MORE
-        batches, beginning, head, tail = (each.response_range for each in answer.responses)
+        batches, beginning, head, tail = (each.response_range for each in response.responses)
         small = {kv.key: kv for kv in (*head.kvs, *tail.kvs)}
         record = small.get(self.keys.cluster)
         cluster = None if record is None else decode_record(record, Cluster)
@@ -157,7 +157,7 @@ class State:
         self._forget()
         if batches.more:
             return Found.MORE
-        self.revision, self.is_current = answer.header.revision, True
+        self.revision, self.is_current = response.header.revision, True
         return Found.ALL
 
     def _forget_cluster(self) -> None:
@@ -200,7 +200,7 @@ class State:
     # -- changes -----------------------------------------------------------------------------------------------------
 
     def take_batches(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
-        """Adds the batches in these keys, except known ones. ``is_proven``: the same answer of etcd shows that it has this log. Raises
+        """Adds the batches in these keys, except known ones. ``is_proven``: the same response of etcd shows that it has this log. Raises
         ``Unproven``, and as ``take_batch``."""
         log, first_index = self.log, self.keys.first_index
         for kv in kvs:
@@ -226,17 +226,17 @@ class State:
         self.is_current = False
         raise Behind
 
-    def take_events(self, answer: wire_pb2.WatchResponse) -> None:
+    def take_events(self, response: wire_pb2.WatchResponse) -> None:
         """Takes the changes that a watch reports. Raises as ``take_batches``. After ``Unproven``, they may be taken again."""
         keys = self.keys
-        for event in answer.events:
+        for event in response.events:
             kv = event.kv
             if not keys.log_start <= kv.key < keys.log_end:
                 self._take_changed(kv) if event.type == wire_pb2.EVENT_TYPE_PUT_UNSPECIFIED else self._drop_small(kv.key)
             elif event.type == wire_pb2.EVENT_TYPE_PUT_UNSPECIFIED:
                 self.take_batches((kv,))
         self._forget()
-        self.revision = max(self.revision, answer.header.revision)
+        self.revision = max(self.revision, response.header.revision)
 
     def cluster_changed(self, cluster: Cluster, revision: int) -> None:
         """The level of commands was raised."""

@@ -57,16 +57,16 @@ class Watch:
             self._step = None
 
     async def read(self) -> wire_pb2.WatchResponse:
-        """Waits for the next changes. An answer without any, the first one too, says that there were none up to its revision. Raises
+        """Waits for the next changes. A response without any, the first one too, says that there were none up to its revision. Raises
         ``Compacted`` if etcd has forgotten some of them, ``Forbidden`` if the user may not read them, and ``Unavailable`` if the watch
         broke."""
         try:
-            answer = await self._wait_for(self._call.read())
+            reply = await self._wait_for(self._call.read())
         except aio.AioRpcError as error:
             raise _error(Failure.of(error)) from None
-        if answer is aio.EOF or answer is None:
+        if reply is aio.EOF or reply is None:
             raise Unavailable("etcd ended the watch")
-        response: wire_pb2.WatchResponse = answer
+        response: wire_pb2.WatchResponse = reply
         if response.compact_revision:
             raise Compacted("etcd has forgotten changes that were not read yet", response.compact_revision)
         if response.canceled:

@@ -1,6 +1,6 @@
 """Group commit: the commands of all callers that wait go into one batch, and one transaction at a time appends them.
 
-A batch keeps its nonce in all attempts. Whichever way a batch comes to this server, its nonce is compared, so an attempt whose answer was
+A batch keeps its nonce in all attempts. Whichever way a batch comes to this server, its nonce is compared, so an attempt whose response was
 lost is recognised, and no command is appended twice.
 """
 
@@ -207,7 +207,7 @@ class Writer:
             request = append_request(state.keys, held, batch, None if election is None else election(batch))
             ATTEMPTS.inc()
             try:
-                answer = await self._access.txn(request)
+                response = await self._access.txn(request)
             except OutOfSpace as error:
                 if await self._is_absent() and not open_at:
                     raise Refused(str(error)) from None  # every server would get this answer
@@ -220,11 +220,11 @@ class Writer:
                     raise
                 await asyncio.sleep(RETRY_S)
             else:
-                if answer.succeeded:
+                if response.succeeded:
                     self._follower.take_own(first, batch, appended_value(request))
                     return first, batch.term
                 LOST.inc()
-                if await self._learn(answer):
+                if await self._learn(response):
                     return None
                 open_at = first  # the request may have been sent twice: the first time with success, the second time too late
 
@@ -235,9 +235,9 @@ class Writer:
         except RostraError:
             return False
 
-    async def _learn(self, answer: wire_pb2.TxnResponse) -> bool:
+    async def _learn(self, response: wire_pb2.TxnResponse) -> bool:
         """Takes what stands in the way of a batch. Returns whether it is only the leader."""
-        found, *leader = (each.response_range.kvs for each in answer.responses)
+        found, *leader = (each.response_range.kvs for each in response.responses)
         if found:
             await self._follower.take(found)
         elif leader and leader[0]:

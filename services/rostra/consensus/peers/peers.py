@@ -44,7 +44,7 @@ CALL_TIMEOUT_S: Final = 2.0
 
 MAX_LINKS: Final = 64
 """Maximum number of links, unless the peers are members. Messages also arrive from former or future members, and with invented IDs. This
-limits how many of those get an answer."""
+limits how many of those get a response."""
 
 T = TypeVar("T")
 

@@ -35,15 +35,15 @@ class SnapshotStream(BidiStream[raft_pb2.InstallSnapshotRequest, raft_pb2.Instal
         """Ends the snapshot. Returns the last index that the installed snapshot covers."""
         async with _time_limit():
             await self.write(raft_pb2.InstallSnapshotRequest(chunk=raft_pb2.SnapshotChunk(offset=offset, last=True)))
-            while (answer := await self._answer()).WhichOneof("content") != "installed_index":
+            while (response := await self._answer()).WhichOneof("content") != "installed_index":
                 pass
-        return answer.installed_index
+        return response.installed_index
 
     async def _answer(self) -> raft_pb2.InstallSnapshotResponse:
-        answer = await self.read()
-        if answer.HasField("refusal"):
-            raise error_from_detail(answer.refusal)
-        return answer
+        response = await self.read()
+        if response.HasField("refusal"):
+            raise error_from_detail(response.refusal)
+        return response
 
 
 @contextlib.asynccontextmanager

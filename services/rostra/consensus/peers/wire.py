@@ -37,11 +37,11 @@ def message_to_proto(message: Message, into: raft_pb2.RaftMessage | None = None)
                 body.read_grant.requested_us = int(message.grant.requested * 1e6)
                 body.read_grant.length_ms = int(message.grant.length_s * 1000)
         case messages.AppendResponse():
-            answer = to.append_response
-            answer.success, answer.match_index, answer.conflict_term = message.success, message.match_index, message.conflict_term
-            answer.round, answer.vote_promise_ms = message.round, int(message.promise_s * 1000)
-            answer.command_level, answer.grant_requested_us = message.command_level, int(message.grant_requested * 1e6)
-            answer.cannot_write, answer.clock_ms = message.cannot_write, message.clock_ms
+            response = to.append_response
+            response.success, response.match_index, response.conflict_term = message.success, message.match_index, message.conflict_term
+            response.round, response.vote_promise_ms = message.round, int(message.promise_s * 1000)
+            response.command_level, response.grant_requested_us = message.command_level, int(message.grant_requested * 1e6)
+            response.cannot_write, response.clock_ms = message.cannot_write, message.clock_ms
         case messages.VoteRequest():
             to.vote_request.CopyFrom(
                 raft_pb2.VoteRequest(

@@ -323,8 +323,8 @@ class Bootstrapper:
             if peer == own:
                 _, reason = await on_disk(self._promises.promise, configuration, self._expect, first_index)
             else:
-                answer = await self._ask(servers[peer].address, peer.node_id, configuration, first_index)
-                reason = "" if answer.promised else answer.reason or "it gave no promise"
+                response = await self._ask(servers[peer].address, peer.node_id, configuration, first_index)
+                reason = "" if response.promised else response.reason or "it gave no promise"
             if reason:
                 raise Conflict(f"{servers[peer].address}: {reason}")
         if own in configuration.voters:
@@ -346,15 +346,15 @@ class Bootstrapper:
                 if self._promises.promised is not None:
                     promises[peer] = self._promises.promised, self._promises.first_index
                 continue
-            answer = await self._ask(server.address, server.node_id, None)
-            if answer.HasField("store") and peer_from_proto(answer.store) != peer:
+            response = await self._ask(server.address, server.node_id, None)
+            if response.HasField("store") and peer_from_proto(response.store) != peer:
                 raise Conflict(f"server {server.name} at {server.address} was re-created just now")
-            if answer.reason == WAS_ADMITTED and peer not in wanted.voters:
+            if response.reason == WAS_ADMITTED and peer not in wanted.voters:
                 continue
-            if answer.reason:
-                raise Conflict(f"{server.address}: {answer.reason}")
-            if answer.HasField("earlier"):
-                promises[peer] = configuration_from_proto(answer.earlier), answer.earlier_first_index or 1
+            if response.reason:
+                raise Conflict(f"{server.address}: {response.reason}")
+            if response.HasField("earlier"):
+                promises[peer] = configuration_from_proto(response.earlier), response.earlier_first_index or 1
         conflicts = []
         for configuration, first_index in promises.values():
             rival = next((peer for peer, (other, _) in promises.items() if peer in configuration.voters and other != configuration), None)

@@ -388,7 +388,7 @@ class Consensus:
 
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
         """Returns an index that is not lower than that of any write acknowledged before this call. A state machine that has applied it
-        gives linearizable reads. Repeats the request if an answer is lost: a later index is as good. Raises ``NoLeader`` if there is
+        gives linearizable reads. Repeats the request if a response is lost: a later index is as good. Raises ``NoLeader`` if there is
         no leader within ``timeout_s``."""
         clock = asyncio.get_running_loop().time
         until = clock() + timeout_s
@@ -422,12 +422,12 @@ class Consensus:
         return batch
 
     def forget_read(self, batch: asyncio.Future[int]) -> None:
-        """Ends an attempt whose answer may be lost: all its callers get 0."""
+        """Ends an attempt whose response may be lost: all its callers get 0."""
         self._reads.forget(self.core, batch)
 
     @property
     def read_attempt_s(self) -> float:
-        """An attempt without an answer for this long counts as lost."""
+        """An attempt without a response for this long counts as lost."""
         return self.core.timing.heartbeat_timeout_s * 2
 
     # -- leadership and membership -----------------------------------------------------------------------------------
@@ -489,7 +489,7 @@ class Consensus:
         return self.core.needed_index
 
     def contact_ages_s(self) -> dict[PeerId, float]:
-        """On the leader: seconds since the last answer of each peer."""
+        """On the leader: seconds since the last response of each peer."""
         now = self._clock()
         return {peer: max(0.0, now - progress.contact_at) for peer, progress in self.core.progress.items()}
 

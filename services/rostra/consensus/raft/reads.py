@@ -13,7 +13,7 @@ from rostra.errors import Busy
 
 
 class ReadBatches:
-    """One open batch for each mode. Closed batches wait for the answer of the core."""
+    """One open batch for each mode. Closed batches wait for the response of the core."""
 
     def __init__(self, max_pending: int) -> None:
         self._max_pending = max_pending
@@ -23,7 +23,7 @@ class ReadBatches:
         """Number of the last question. Another one after each restart, so that no late reply to an old question answers a new one."""
 
     def join(self, mode: ReadMode) -> asyncio.Future[int]:
-        """The batch of the next turn. Its result is 0 if there is no answer. Other callers share the future: do not cancel it."""
+        """The batch of the next turn. Its result is 0 if there is no response. Other callers share the future: do not cancel it."""
         future = self._filling.get(mode)
         if future is None:
             if len(self._asked) >= self._max_pending:
@@ -46,14 +46,14 @@ class ReadBatches:
                 RAFT.count("raft.verify_leader")
 
     def answer(self, results: Iterable[ReadResult]) -> None:
-        """Passes the answers of the core to the readers."""
+        """Passes the responses of the core to the readers."""
         for result in results:
             future = self._asked.pop(result.context, None)
             if future is not None and not future.done():
                 future.set_result(result.index)
 
     def forget(self, core: Core, future: asyncio.Future[int]) -> None:
-        """Ends a batch whose answer may be lost. All readers of the batch get 0 and ask again; a later index is as good."""
+        """Ends a batch whose response may be lost. All readers of the batch get 0 and ask again; a later index is as good."""
         for context, asked in list(self._asked.items()):
             if asked is future:
                 del self._asked[context]

@@ -2,7 +2,7 @@
 
 ``servicer``     proposals, reads, attached state machines, membership
 ``engine``       the interface of the log behind the service; ``view`` is what a server knows of it
-``answers``      answers of one stream, in the order in which the work is completed
+``responses``      answers of one stream, in the order in which the work is completed
 ``read_rounds``  read rounds of one ReadIndex stream
 ``proposals``    proposals whose outcome is not known yet
 ``attachments``  the attached state machines; ``attachment`` delivers the log to one of them

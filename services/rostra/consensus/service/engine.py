@@ -85,12 +85,12 @@ class Engine(Protocol):
         ...
 
     def forget_read(self, batch: asyncio.Future[int]) -> None:
-        """Ends an attempt whose answer may be lost: all its callers get 0."""
+        """Ends an attempt whose response may be lost: all its callers get 0."""
         ...
 
     @property
     def read_attempt_s(self) -> float:
-        """An attempt without an answer for this long counts as lost."""
+        """An attempt without a response for this long counts as lost."""
         ...
 
     # -- leadership --------------------------------------------------------------------------------------------------

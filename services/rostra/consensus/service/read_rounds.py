@@ -12,18 +12,18 @@ from rostra.common.loop.deadlines import Deadlines
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import detail_from_error
 from rostra.consensus.core.model import ReadMode
-from rostra.consensus.service.answers import Answers
 from rostra.consensus.service.engine import Engine
+from rostra.consensus.service.responses import Responses
 from rostra.errors import RostraError
 from rostra.v1 import common_pb2, consensus_pb2
 
 
 class ReadRounds:
-    """Answers read rounds. The caller must call ``answers.begin()`` before each ``start``."""
+    """Answers read rounds. The caller must call ``responses.begin()`` before each ``start``."""
 
-    def __init__(self, engine: Engine, answers: Answers[consensus_pb2.ReadIndexResponse]) -> None:
+    def __init__(self, engine: Engine, responses: Responses[consensus_pb2.ReadIndexResponse]) -> None:
         self._engine = engine
-        self._answers = answers
+        self._responses = responses
         self._deadlines: Deadlines[asyncio.Future[int]] = Deadlines(engine.forget_read)
         self._closed = False
 
@@ -33,7 +33,7 @@ class ReadRounds:
         try:
             batch = self._engine.join_read(mode_of(request))
         except RostraError as error:
-            self._answers.end(_result(request, 0, error))
+            self._responses.end(_result(request, 0, error))
             return
         batch.add_done_callback(lambda batch: self._on_done(request, batch, now + timeout_s))
         self._deadlines.add(batch, now + min(timeout_s, self._engine.read_attempt_s))
@@ -48,9 +48,9 @@ class ReadRounds:
         if self._closed:
             return
         if index := batch.result():
-            self._answers.end(_result(request, index))
+            self._responses.end(_result(request, index))
         else:
-            self._answers.start(self._try_again(request, until))
+            self._responses.start(self._try_again(request, until))
 
     async def _try_again(self, request: consensus_pb2.ReadRound, until: float) -> consensus_pb2.ReadIndexResponse:
         timeout_s = until - asyncio.get_running_loop().time()

@@ -98,14 +98,14 @@ class Succession:
         view = self._engine.view
         others = sorted(view.configuration.voters - {view.id})
         long_committed, last_committed = self._committed[0], self._committed[max(0, len(self._committed) - 2)]
-        answers = await asyncio.gather(*map(self._status_of, others))
-        statuses = {peer: answer for peer, answer in zip(others, answers, strict=True) if answer is not None}
+        responses = await asyncio.gather(*map(self._status_of, others))
+        statuses = {peer: response for peer, response in zip(others, responses, strict=True) if response is not None}
         found = {peer: _progress(status) for peer, status in statuses.items()}
-        votes = sum(not answer.cannot_write for answer in found.values()) + (not part.stops_writes)
+        votes = sum(not response.cannot_write for response in found.values()) + (not part.stops_writes)
         if self._elects and votes < majority(len(others) + 1):
             return None
         limit_ms = max(self._stalls.stalled_s, STALL_S) * 1000 / 2
-        fit = [peer for peer, answer in found.items() if not answer.hindrance and answer.longest_wait_ms <= limit_ms]
+        fit = [peer for peer, response in found.items() if not response.hindrance and response.longest_wait_ms <= limit_ms]
         reached = {peer: statuses[peer].leadership.commit_index for peer in fit}
         current = [peer for peer in fit if reached[peer] >= long_committed]
         return min(current, key=lambda peer: (reached[peer] < last_committed, found[peer].longest_wait_ms), default=None)

@@ -91,8 +91,8 @@ def refusal(directory: Path, reason: str) -> StorageDamaged:
     """The error with which a server ends: the reason with the name of the file, and the way out."""
     named = reason if f"{directory}{os.sep}" in reason else f"{directory / LOG_FILE}: {reason}"
     return StorageDamaged(
-        f"{named}. Move the directory {directory} away. If other servers have the Raft log, start this one without -bootstrap: it joins as a "
-        "new server. If it was the only one, start it and restore a backup (docs/guides/operate/recovery.md)"
+        f"{named}. Move the directory {directory} away. If other servers have the Raft log, start this one without -bootstrap: it joins "
+        "as a new server. If it was the only one, start it and restore a backup (docs/guides/operate/recovery.md)"
     )
 
 

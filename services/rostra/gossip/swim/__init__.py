@@ -2,7 +2,7 @@
 
 ``membership``     the state of each member: alive, suspect, dead, left
 ``probe``          failure detector: direct and indirect probes
-``udp_evidence``   tells blocked UDP from late answers
+``udp_evidence``   tells blocked UDP from late responses
 ``namesakes``      whether a claim to a name comes from a second process
 ``suspicion``      timeout of a suspicion
 ``awareness``      local health

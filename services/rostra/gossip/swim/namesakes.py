@@ -42,7 +42,7 @@ class _Watch(Struct):
 
     sequence: int
     rounds: int = 0
-    answers: int = 0
+    responses: int = 0
     answered_in: int = 0
     holder_answers: int = 0
     holder_answered_in: int = 0
@@ -50,7 +50,7 @@ class _Watch(Struct):
 
     @property
     def lives(self) -> bool:
-        return self.answers > 0 and self.rounds - self.answered_in < _SILENT_ROUNDS
+        return self.responses > 0 and self.rounds - self.answered_in < _SILENT_ROUNDS
 
 
 class Namesakes:
@@ -95,7 +95,7 @@ class Namesakes:
             return False
         watch = self._watches[rival]
         if ack.sequence == watch.sequence:
-            watch.answers, watch.answered_in = watch.answers + 1, watch.rounds
+            watch.responses, watch.answered_in = watch.responses + 1, watch.rounds
             self._membership.reconsider(rival, now)
             if rival in self._membership.claims and self._was_renamed(rival.name):
                 self._membership.grant(rival, now)
@@ -170,9 +170,9 @@ class Namesakes:
         is_own = rival.name == local.name or rival in self._relatives
         holder = self._living(local.name if is_own else rival.name)
         if not watch.lives:
-            watch.answers = watch.holder_answers = 0
+            watch.responses = watch.holder_answers = 0
         holder_lives = is_own or (watch.holder_answers >= _SURE_ROUNDS and watch.rounds - watch.holder_answered_in < _SILENT_ROUNDS)
-        found = Namesake(holder, rival, lasts=True) if holder and holder_lives and watch.answers >= _SURE_ROUNDS else None
+        found = Namesake(holder, rival, lasts=True) if holder and holder_lives and watch.responses >= _SURE_ROUNDS else None
         sends = [self._ping(rival, watch.sequence)]
         if holder is not None and not is_own:
             sends.append(self._ping(holder, watch.sequence + 1))

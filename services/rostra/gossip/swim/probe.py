@@ -114,7 +114,7 @@ class Prober(Struct):
             if (target := self._next_target(now)) is not None:
                 outputs.append(self._begin(target, now))
             elif sum(not node.state.is_gone for node in self.membership.nodes.values()) == 1:
-                self.udp.answer()  # no member is left whose answers could be missed
+                self.udp.answer()  # no member is left whose responses could be missed
         return outputs
 
     def search(self, name: str, address: Address) -> Ping:

@@ -9,7 +9,7 @@ from msgspec import Struct
 from rostra.gossip.swim.membership import Node
 
 OWN_PROBES: Final = 5
-"""This member is blocked after so many probes that only TCP has answered, without any answer by UDP in between."""
+"""This member is blocked after so many probes that only TCP has answered, without any response by UDP in between."""
 PEER_PROBES: Final = 2
 """Another member is named after so many such probes of it."""
 ONE_WAY_PROBES: Final = 3
@@ -28,7 +28,7 @@ class UdpEvidence:
 
     def __init__(self) -> None:
         self.events: list[OnlyTcp] = []
-        self._since_answer = 0
+        self._since_response = 0
         self._since_datagram = 0
         self._last_target = ""
         self._has_several_targets = False
@@ -43,7 +43,7 @@ class UdpEvidence:
         """Whether the fault is at this member. If only one member is silent and datagrams arrive, it is at that member."""
         if self._one_way_probes >= ONE_WAY_PROBES:
             return True
-        return self._since_answer >= OWN_PROBES and (self._has_several_targets or self._since_datagram >= OWN_PROBES)
+        return self._since_response >= OWN_PROBES and (self._has_several_targets or self._since_datagram >= OWN_PROBES)
 
     def datagram(self) -> None:
         """A datagram has arrived."""
@@ -51,7 +51,7 @@ class UdpEvidence:
 
     def answer(self, member: str = "") -> None:
         """An ack or a nack has arrived, however late: UDP works in both directions. ``member`` has answered a probe."""
-        self._since_answer, self._last_target, self._has_several_targets = 0, "", False
+        self._since_response, self._last_target, self._has_several_targets = 0, "", False
         self._by_peer.pop(member, None)
         self._was_pinged = False
         self._one_way_probes = 0
@@ -66,8 +66,8 @@ class UdpEvidence:
         self._was_pinged = False
 
     def only_tcp(self, node: Node) -> None:
-        """A probe has ended with an answer over TCP alone."""
-        self._since_answer += 1
+        """A probe has ended with a response over TCP alone."""
+        self._since_response += 1
         self._since_datagram += 1
         self._has_several_targets |= self._last_target not in ("", node.name)
         self._last_target = node.name

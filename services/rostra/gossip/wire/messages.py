@@ -65,7 +65,7 @@ class IndirectPing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Ack(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to a ping. In the answer to a direct ping, the payload is a coordinate."""
+    """The response to a ping. In the response to a direct ping, the payload is a coordinate."""
 
     sequence: int
     payload: bytes = b""

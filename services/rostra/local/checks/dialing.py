@@ -64,7 +64,7 @@ class Dialer(Struct):
 
     @property
     def is_restricted(self) -> bool:
-        """Whether the authors of the checks are not trusted. If so, an output must not quote the content of an answer."""
+        """Whether the authors of the checks are not trusted. If so, an output must not quote the content of a response."""
         return self.permits is not None
 
     async def addresses(self, host: str) -> list[str]:

@@ -53,12 +53,12 @@ class DockerCheck:
         if self._unfinished and await self._is_running(self._unfinished):
             return critical(f"docker exec in container {self._container}: timed out, and is still running")
         request = {"AttachStdout": True, "AttachStderr": True, "Cmd": list(self._args)}
-        created, answer = await self._engine.call("POST", f"/containers/{quote(self._container, safe='')}/exec", request)
+        created, response = await self._engine.call("POST", f"/containers/{quote(self._container, safe='')}/exec", request)
         if created == 404:
             raise ExchangeError(f"create exec failed for unknown container {self._container}")
-        exec_id = answer.get("Id")
+        exec_id = response.get("Id")
         if created != 201 or not isinstance(exec_id, str):
-            raise ExchangeError(f"create exec failed for container {self._container} with status {created}: {answer.get('message', '')}")
+            raise ExchangeError(f"create exec failed for container {self._container} with status {created}: {response.get('message', '')}")
         path = self._unfinished = f"/exec/{quote(exec_id, safe='')}"
         tail = Tail(self._limit)
         started = await self._engine.stream("POST", f"{path}/start", {"Detach": False, "Tty": False}, _Demultiplexer(tail))
@@ -69,16 +69,16 @@ class DockerCheck:
         return Outcome(status_of(code), captured(tail, self._limit))
 
     async def _is_running(self, path: str) -> bool:
-        status, answer = await self._engine.call("GET", f"{path}/json")
-        return status == 200 and answer.get("Running") is True
+        status, response = await self._engine.call("GET", f"{path}/json")
+        return status == 200 and response.get("Running") is True
 
     async def _exit_code(self, path: str) -> int:
         while True:
-            status, answer = await self._engine.call("GET", f"{path}/json")
+            status, response = await self._engine.call("GET", f"{path}/json")
             if status != 200:
                 raise ExchangeError(f"inspect exec failed for container {self._container} with status {status}")
-            if answer.get("Running") is not True:
-                code = answer.get("ExitCode")
+            if response.get("Running") is not True:
+                code = response.get("ExitCode")
                 return code if isinstance(code, int) else -1
             await asyncio.sleep(RUNNING_S)
 

@@ -24,7 +24,7 @@ from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
 DEFAULT_HOST: Final = "unix:///var/run/docker.sock"
 PORT: Final = 2375
 TLS_PORT: Final = 2376
-ANSWER_MAX: Final = 1 << 16
+RESPONSE_MAX: Final = 1 << 16
 
 
 class DockerEngine:
@@ -38,15 +38,15 @@ class DockerEngine:
         self._tls: Tls | None = None
 
     async def call(self, method: str, path: str, body: object = None) -> tuple[int, dict[str, Any]]:
-        """Returns the status and the JSON object of the answer; the object is empty if the answer has none. Raises ``DialError``,
+        """Returns the status and the JSON object of the response; the object is empty if the response has none. Raises ``DialError``,
         ``ExchangeError`` and ``OSError``."""
-        tail = Tail(ANSWER_MAX)
-        status = await self.stream(method, path, body, tail, limit=ANSWER_MAX)
+        tail = Tail(RESPONSE_MAX)
+        status = await self.stream(method, path, body, tail, limit=RESPONSE_MAX)
         try:
-            answer = msgspec.json.decode(tail.text or "{}")
+            response = msgspec.json.decode(tail.text or "{}")
         except msgspec.DecodeError:
-            answer = {}
-        return status, answer if isinstance(answer, dict) else {}
+            response = {}
+        return status, response if isinstance(response, dict) else {}
 
     async def stream(self, method: str, path: str, body: object, tail: Tail, *, limit: int | None = None) -> int:
         """Returns the status, and writes the body to ``tail``: all of it, or a little more than ``limit`` bytes."""

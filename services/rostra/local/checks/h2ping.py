@@ -18,7 +18,7 @@ OPAQUE: Final = b"rostra h"
 MAX_FRAME: Final = 16_384
 """Largest payload that the server may send: the default, because the check announces no other limit."""
 MAX_FRAMES: Final = 100
-"""The check fails if the answer is not among this many frames."""
+"""The check fails if the response is not among this many frames."""
 
 
 class H2PingCheck:

@@ -76,7 +76,7 @@ class HttpCheck:
 
     @property
     def _failed_url(self) -> str:
-        """The URL for an error. That of a redirect is a part of an answer, which a restricted check must not quote."""
+        """The URL for an error. That of a redirect is a part of a response, which a restricted check must not quote."""
         if self._dialer.is_restricted or self._asked_url == self._url:
             return self._shown_url
         return shown_url(self._asked_url).partition(";")[0][:MAX_SHOWN_URL]  # a session ID may follow a semicolon

@@ -1,4 +1,4 @@
-"""UDP check: critical if the host reports the port as unreachable. Any answer is passing, and so is no answer, because many services do
+"""UDP check: critical if the host reports the port as unreachable. Any response is passing, and so is no response, because many services do
 not answer an unknown datagram."""
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ PROBE: Final = b"rostra health check"
 
 
 class UdpCheck:
-    """Sends one datagram and waits for an answer or an error. After an error, tries the next address of the host."""
+    """Sends one datagram and waits for a response or an error. After an error, tries the next address of the host."""
 
     def __init__(self, definition: CheckDefinition, dialer: Dialer) -> None:
         self._address = definition.udp
@@ -48,24 +48,24 @@ class UdpCheck:
 
 
 class _Waiter(asyncio.DatagramProtocol):
-    """``answer`` is done after the first datagram or error."""
+    """``response`` is done after the first datagram or error."""
 
     def __init__(self) -> None:
-        self.answer: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.response: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        if not self.answer.done():
-            self.answer.set_result(None)
+        if not self.response.done():
+            self.response.set_result(None)
 
     def error_received(self, exc: Exception) -> None:
-        if not self.answer.done():
-            self.answer.set_exception(exc)
+        if not self.response.done():
+            self.response.set_exception(exc)
 
 
 async def _exchange(address: str, port: int) -> None:
     transport, waiter = await asyncio.get_running_loop().create_datagram_endpoint(_Waiter, remote_addr=(address, port))
     try:
         transport.sendto(PROBE)
-        await waiter.answer
+        await waiter.response
     finally:
         transport.abort()

@@ -191,8 +191,8 @@ class ExternalDriver:
         if not node.id or is_virtual(node):
             return False
         if name not in self._of_program or self._of_program[name][0] != node.modify_index:
-            answer = await self._servers.list_instances(ListInstancesRequest(node=name, window=Window(limit=1)))
-            self._of_program[name] = node.modify_index, answer.of_program
+            response = await self._servers.list_instances(ListInstancesRequest(node=name, window=Window(limit=1)))
+            self._of_program[name] = node.modify_index, response.of_program
         return self._of_program[name][1]
 
     def _set_checks(self, node: str, checks: Sequence[Check]) -> None:

@@ -108,15 +108,15 @@ class Reporter:
             return
         clock, check = asyncio.get_running_loop().time, tracked.stored
         with acting_for(self._token()):
-            answer = await self._servers.list_instances(ListInstancesRequest(node=check.node, id=check.service_id))
-        if answer.gateways in (GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN):  # a restarted application could not register
+            response = await self._servers.list_instances(ListInstancesRequest(node=check.node, id=check.service_id))
+        if response.gateways in (GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN):  # a restarted application could not register
             tracked.kept_until = clock() + REPORT_S
             return
         await self._confirm_share()
         if self._state.checks.get(key) is not tracked or tracked.stored is not check:
             return
         if tracked.critical_since is None:
-            tracked.critical_since = clock() - _status_age_s(answer, check)
+            tracked.critical_since = clock() - _status_age_s(response, check)
         removal = ServiceOperation(CatalogVerb.DELETE, check.node, Service(check.service_id, check.service_name))
         if tracked.may_remove_service(clock()) and await self._write(tracked, check, removal):
             log.info("critical external service removed", extra={"node": check.node, "service": check.service_id})
@@ -141,7 +141,7 @@ class Reporter:
         return result == "written"
 
 
-def _status_age_s(answer: ListInstancesResponse, check: Check) -> float:
+def _status_age_s(response: ListInstancesResponse, check: Check) -> float:
     """Returns how long the check has had its status; 0: unknown. Views lack that time, and this machine's clock may be wrong."""
-    since_ms = next((each.since_ms for row in answer.rows for each in row.checks if each.id == check.check_id), 0)
-    return max(0.0, (answer.summary.now_ms - since_ms) / 1000) if since_ms else 0.0
+    since_ms = next((each.since_ms for row in response.rows for each in row.checks if each.id == check.check_id), 0)
+    return max(0.0, (response.summary.now_ms - since_ms) / 1000) if since_ms else 0.0

@@ -3,7 +3,7 @@
 ``feed``              what all sources share: takes their complete lists, and applies the differences to the state
 ``pods``              Kubernetes: lists and watches; ``endpoints`` maps its Services and EndpointSlices to instances
 ``containers``        Docker and Podman: follows the engine. ``container_surroundings`` asks for networks and neighbours, and
-                      ``container_answers`` has the answers. ``container_instances`` maps a container to instances, with
+                      ``container_responses`` has the responses. ``container_instances`` maps a container to instances, with
                       ``container_places`` (addresses), ``container_labels`` (Registrator) and ``container_routes`` (Traefik).
                       ``container_references`` chooses the provider that ``NAME@docker`` means
 ``container_clashes`` compares names and routes with those of all other containers in the catalog

@@ -11,9 +11,9 @@ from rostra.common.agent_api.rules import name_checks
 from rostra.common.model.catalog import Check, HealthStatus, Service
 from rostra.common.model.rules import check_service_meta
 from rostra.errors import BadRequest
-from rostra.local.sources.container_answers import ALIVE, Container, Surroundings
 from rostra.local.sources.container_labels import Port, Settings
 from rostra.local.sources.container_places import MAX_INSTANCES, Places, Rules
+from rostra.local.sources.container_responses import ALIVE, Container, Surroundings
 from rostra.local.sources.container_routes import Names, Routes, normal_name
 from rostra.local.sources.feed import Group, stated_check
 

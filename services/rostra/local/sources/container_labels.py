@@ -15,7 +15,7 @@ from rostra.common.model.addresses import host_port
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
 from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
-from rostra.local.sources.container_answers import Config
+from rostra.local.sources.container_responses import Config
 
 MAX_CHARACTERS: Final = 32 * 1024
 MAX_SETTINGS: Final = 256

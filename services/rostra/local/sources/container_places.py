@@ -9,8 +9,8 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.errors import BadRequest
-from rostra.local.sources.container_answers import Binding, Container, Surroundings
 from rostra.local.sources.container_labels import Port
+from rostra.local.sources.container_responses import Binding, Container, Surroundings
 
 MAX_INSTANCES: Final = 64
 """Of one container. A range of published ports can have thousands."""

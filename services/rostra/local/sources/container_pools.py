@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import Service
-from rostra.local.sources.container_answers import Config
 from rostra.local.sources.container_instances import GUESSED
 from rostra.local.sources.container_labels import Settings
 from rostra.local.sources.container_references import defined_in
+from rostra.local.sources.container_responses import Config
 from rostra.local.sources.container_routes import BY_NAME, LABEL, RENAMED, normal_name
 from rostra.local.sources.feed import Group
 

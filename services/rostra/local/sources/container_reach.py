@@ -16,7 +16,7 @@ from rostra.common.model.catalog import Check, HealthStatus, Service
 from rostra.connecting.streams import open_streams
 from rostra.local.checks.udp import PROBE
 from rostra.local.records import STATED
-from rostra.local.sources.container_answers import Container
+from rostra.local.sources.container_responses import Container
 from rostra.local.sources.feed import Group
 
 CONNECT_S: Final = 5.0
@@ -103,7 +103,7 @@ async def _is_closed(service: Service, transport: str, node_address: str) -> boo
 
 
 async def _exchange_datagram(address: str, port: int) -> None:
-    """Waits for an answer or an ``OSError``. It polls, because an error on a transport with ``_RECVERR`` crashes uvloop."""
+    """Waits for a response or an ``OSError``. It polls, because an error on a transport with ``_RECVERR`` crashes uvloop."""
     with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.setblocking(False)
         if sys.platform == "linux":

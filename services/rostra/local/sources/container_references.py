@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from msgspec.structs import replace
 
-from rostra.local.sources.container_answers import Container
+from rostra.local.sources.container_responses import Container
 from rostra.local.sources.container_routes import LABEL, REFERENCE
 from rostra.local.sources.feed import Group
 

@@ -14,8 +14,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.errors import BadRequest
-from rostra.local.sources.container_answers import Config
 from rostra.local.sources.container_labels import Port, check_texts
+from rostra.local.sources.container_responses import Config
 
 LABEL: Final = re.compile(r"traefik\.(http|tcp|udp)\.(routers|services|middlewares)\.([^.]+)\.(.+)", re.IGNORECASE)
 RENAMED: Final = "_docker"

@@ -9,10 +9,10 @@ import msgspec
 
 from rostra.common.net.http_exchange import Tail
 from rostra.local.checks.docker_engine import DockerEngine
-from rostra.local.sources.container_answers import ALIVE, Container, Image, NetworkDetails, Surroundings
+from rostra.local.sources.container_responses import ALIVE, Container, Image, NetworkDetails, Surroundings
 from rostra.local.sources.container_routes import Routes
 
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 MAX_BYTES: Final = 1 << 20
 MAX_HOLDERS: Final = 4
@@ -20,7 +20,8 @@ MAX_HOLDERS: Final = 4
 
 
 async def surroundings_of(container: Container, engine: DockerEngine) -> Surroundings:
-    """Most containers need no request. Raises the errors of ``DockerEngine``, and ``ValueError`` or ``DecodeError`` for a wrong answer."""
+    """Most containers need no request. Raises the errors of ``DockerEngine``, and ``ValueError`` or ``DecodeError`` for a wrong
+    response."""
     holder = container
     for _ in range(MAX_HOLDERS):
         if holder.holder_id:
@@ -46,7 +47,7 @@ async def surroundings_of(container: Container, engine: DockerEngine) -> Surroun
     )
 
 
-async def _ask(engine: DockerEngine, path: str, kind: type[Answer]) -> Answer | None:
+async def _ask(engine: DockerEngine, path: str, kind: type[Response]) -> Response | None:
     """Returns None if the thing is gone, or if a proxy before the socket permits only requests about containers."""
     tail = Tail(MAX_BYTES)
     response = await engine.get(path, tail, limit=MAX_BYTES)

@@ -20,13 +20,13 @@ from rostra.common.net.http_exchange import ExchangeError, Tail
 from rostra.local.checks.dialing import DialError, reason
 from rostra.local.checks.docker_engine import DockerEngine, Lines
 from rostra.local.records import STATED
-from rostra.local.sources.container_answers import ALIVE, Container, Event, Surroundings
 from rostra.local.sources.container_clashes import Clashes
 from rostra.local.sources.container_instances import group_of
 from rostra.local.sources.container_places import Rules
 from rostra.local.sources.container_pools import Member, with_pools
 from rostra.local.sources.container_reach import closed_instances, has_address, with_closed, without_ports_of_machine
 from rostra.local.sources.container_references import defined_by, left_to_docker, needed_by
+from rostra.local.sources.container_responses import ALIVE, Container, Event, Surroundings
 from rostra.local.sources.container_surroundings import surroundings_of
 from rostra.local.sources.feed import Group, Receiver, doubted
 
@@ -42,7 +42,7 @@ PROBE_S: Final = 10.0
 """While the engine does not answer, the ports of the instances are tried at this interval."""
 AT_ONCE: Final = 8
 """Most inspections at the same time. One container that hangs in the engine delays no other."""
-MAX_ANSWER_BYTES: Final = 1 << 20
+MAX_RESPONSE_BYTES: Final = 1 << 20
 """Of an inspection or an event. A usual inspection has 5 KiB."""
 
 _FAILURES: Final = (DialError, ExchangeError, OSError)
@@ -205,7 +205,7 @@ class _Connection:
         """The containers of the first list that are not inspected yet."""
         self._signals: dict[str, set[str]] = {}
         self._died: set[str] = set()
-        """The containers that have died since their present inspection began. Its answer may be older than that."""
+        """The containers that have died since their present inspection began. Its response may be older than that."""
 
     async def run(self) -> None:
         """Raises one of ``_FAILURES`` in a group: when the stream ends, or when the engine answers again after a failed request."""
@@ -251,7 +251,7 @@ class _Connection:
         raise error
 
     async def _read_events(self) -> None:
-        response = await self._engine.get(_EVENTS, Lines(self._take_event, MAX_ANSWER_BYTES))
+        response = await self._engine.get(_EVENTS, Lines(self._take_event, MAX_RESPONSE_BYTES))
         raise ExchangeError(f"the stream of events has ended, with status {response.status}")
 
     def _take_event(self, line: bytes) -> None:
@@ -311,14 +311,14 @@ class _Connection:
     async def _inspect(self, container_id: str) -> Group | None:
         """Returns None if the container has ended."""
         self._unsure.discard(container_id)
-        tail = Tail(MAX_ANSWER_BYTES)
+        tail = Tail(MAX_RESPONSE_BYTES)
         try:
             async with asyncio.timeout(INSPECT_S):
-                response = await self._engine.get(f"/containers/{container_id}/json", tail, limit=MAX_ANSWER_BYTES)
+                response = await self._engine.get(f"/containers/{container_id}/json", tail, limit=MAX_RESPONSE_BYTES)
             if response.status == 404:
                 return None
-            if tail.total > MAX_ANSWER_BYTES:
-                return Group(self._last(container_id).name, problem=f"its labels and settings have more than {MAX_ANSWER_BYTES} bytes")
+            if tail.total > MAX_RESPONSE_BYTES:
+                return Group(self._last(container_id).name, problem=f"its labels and settings have more than {MAX_RESPONSE_BYTES} bytes")
             if response.status == 200:
                 container = msgspec.json.decode(tail.data, type=Container)
                 if container.state.status not in ALIVE:

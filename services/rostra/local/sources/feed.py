@@ -229,7 +229,7 @@ class Feed:
         _UP.labels(source).set(self._wanted is not None and not self._silence)
         _GROUPS.labels(source, "registered").set(len(self._applied) - len(self._problems))
         _GROUPS.labels(source, "left_out").set(len(self._problems))
-        if is_overdue or (self._silence and self._wanted is None):  # without any answer, a setting is probably wrong
+        if is_overdue or (self._silence and self._wanted is None):  # without any response, a setting is probably wrong
             troubles.report("source_silent", self._silence or f"The source {source} has given no list yet.", source=source)
         else:
             troubles.clear("source_silent", source=source)

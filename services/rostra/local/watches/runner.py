@@ -116,8 +116,8 @@ class Watches(Part):
 
         def take() -> bytes:
             # With a hook, other threads get their turns while a long list is read.
-            answer = json.loads(response.tail.data, object_hook=lambda record: record) if response.status == OK else None
-            return follower.take(int(index), answer)
+            reply = json.loads(response.tail.data, object_hook=lambda record: record) if response.status == OK else None
+            return follower.take(int(index), reply)
 
         return int(index), await asyncio.to_thread(take) if response.tail.total > THREAD_BYTES else take()
 

@@ -97,7 +97,7 @@ EVERYBODY: Final = TokenPermissions(unrestricted(), {})
 
 class UncheckedPermissions(TokenPermissions):
     """The permissions of a token while access control is off, as far as this process knows. The catalog may know better, so the token
-    shares no answer with another one."""
+    shares no response with another one."""
 
     __slots__ = ()
 
@@ -283,7 +283,7 @@ class Callers:
                 raise TokenUnchecked from None
 
     async def _recovery_permissions(self, secret: str) -> TokenPermissions:
-        """Asks the catalog, which may know the secret too. After a question without an answer, requests do not wait for the next one until
+        """Asks the catalog, which may know the secret too. After a question without a response, requests do not wait for the next one until
         this process has a server, and ``ASK_S`` has passed."""
         alone = self._recovery[secret]
         if alone.unanswered_ns and (not self._tokens.upstream or abs(self._clock_ns() - alone.unanswered_ns) < ASK_S * 1e9):

@@ -2,7 +2,7 @@
 
 The server sends a change of a token before it answers a later barrier, so a fresh read never meets outdated permissions. Tokens are kept
 apart from the topics, and those with the same links share their grants. The driver calls ``open`` and ``close``, sends what ``take``
-returns, and passes the answers to ``told``. While tokens are ``renewing``, their requests must go before any barrier.
+returns, and passes the responses to ``told``. While tokens are ``renewing``, their requests must go before any barrier.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class _Shared:
 
 class _Token:
     """``shared`` is None while the token is not known to be valid. The server said so at ``index`` of ``history``. ``stream`` is the number
-    of the stream on which it has answered; 0: an answer is awaited. ``is_doubted``: the answer counts only after a barrier."""
+    of the stream on which it has answered; 0: a response is awaited. ``is_doubted``: the response counts only after a barrier."""
 
     __slots__ = (
         "accessor_id",
@@ -120,7 +120,7 @@ class TokenWatch:
         self._to_add: dict[int, str] = {}
         self._to_remove: list[int] = []
         self._asked: dict[_Token, asyncio.Event] = {}
-        """The tokens that are being looked up. The event is set at each answer."""
+        """The tokens that are being looked up. The event is set at each response."""
         self._removed_at = 0
         """The highest index at which a token was found to be gone."""
         self.renewing: set[int] = set()
@@ -149,7 +149,7 @@ class TokenWatch:
 
     async def look_up(self, secret: str, *, is_fresh: bool, patience_s: float, holds: bool) -> TokenGrants | None:
         """What a token may do; None if it is not valid. A token that the server does not know may be new, so that answer is confirmed by a
-        barrier. With ``is_fresh``, every answer is. Gives up after ``patience_s``. With ``holds``, it waits up to the hold time, unless a
+        barrier. With ``is_fresh``, every response is. Gives up after ``patience_s``. With ``holds``, it waits up to the hold time, unless a
         server has already been missing for that long."""
         token = self._tokens.get(secret)
         if token is None or is_fresh or not token.is_known:
@@ -313,7 +313,7 @@ class TokenWatch:
             raise token.error
 
     async def _confirm(self, token: _Token) -> None:
-        """Waits for a barrier that was sent after the answer, on the same stream."""
+        """Waits for a barrier that was sent after the response, on the same stream."""
         while True:
             before = (token.number, token.stream)
             await asyncio.shield(self._driver.barrier(Consistency.DEFAULT))

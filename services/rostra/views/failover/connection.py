@@ -34,10 +34,10 @@ class Connection:
         self._reason: Reason | None = None
 
     async def follow(
-        self, answer: Awaitable[T], ends_at: Reason, repeatable_until: float = -math.inf, *, outlasts_choice: bool = False
+        self, response: Awaitable[T], ends_at: Reason, repeatable_until: float = -math.inf, *, outlasts_choice: bool = False
     ) -> T:
-        """Returns the answer of a call. Raises ``Unavailable`` if the hub leaves the server for the reason ``ends_at`` or a higher one, or
-        for any reason before ``repeatable_until``. A paused server keeps its connections, so the call would not end by itself.
+        """Returns the response of a call. Raises ``Unavailable`` if the hub leaves the server for the reason ``ends_at`` or a higher one,
+        or for any reason before ``repeatable_until``. A paused server keeps its connections, so the call would not end by itself.
         With ``outlasts_choice``, the call continues if the hub only prefers another server."""
         timeout = asyncio.timeout(None)
         try:
@@ -45,7 +45,7 @@ class Connection:
                 self._calls[timeout] = (ends_at, repeatable_until, outlasts_choice)
                 if self._reason is not None:
                     self.end(self._reason)
-                return await answer
+                return await response
         except TimeoutError:
             raise Unavailable(WHY[Reason.SILENT if self._reason is None else self._reason]) from None
         finally:

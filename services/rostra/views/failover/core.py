@@ -284,7 +284,7 @@ class Failover:
         return now if has_news else now + self._timeout_s(demand)
 
     def _next_attempt_at(self, demand: Demand) -> float:
-        """After a failure, after a round in which no server was fresh, and beside an attempt that has no answer yet."""
+        """After a failure, after a round in which no server was fresh, and beside an attempt that has no response yet."""
         timeout_s, spread_s = self._timeout_s(demand) * self._backoff, self._spread_s(demand)
         beside = (self.attempts[address].began_at + self._beside_s(demand) for address in self._pending())
         return max(self._pause_until + 2 * spread_s, self._round_ended_at + timeout_s + spread_s, *beside)
@@ -294,23 +294,23 @@ class Failover:
 
     def _end_round(self, now: float) -> None:
         """No server is fresh. One that lags is better than none, or than one that lags more."""
-        answers = {address: each.applied_index for address, each in self.attempts.items() if each.applied_index is not None}
-        if best := self._least_behind(answers):
+        responses = {address: each.applied_index for address, each in self.attempts.items() if each.applied_index is not None}
+        if best := self._least_behind(responses):
             self._move(best, now)
-        self.attempts = {address: each for address, each in self.attempts.items() if address not in answers}
+        self.attempts = {address: each for address, each in self.attempts.items() if address not in responses}
         self._tried.clear()
         self.is_exhausted = True
-        self.has_choice = any(address != self.server for address in answers)
-        if answers:
+        self.has_choice = any(address != self.server for address in responses)
+        if responses:
             self._round_ended_at = now
             self._back_off()
 
-    def _least_behind(self, answers: Mapping[str, int]) -> str:
+    def _least_behind(self, responses: Mapping[str, int]) -> str:
         """Returns the server to move to, by the applied indexes; empty to stay."""
-        best = max(answers, key=answers.__getitem__, default="")
+        best = max(responses, key=responses.__getitem__, default="")
         if not (best and self.server) or self.reason is Reason.SILENT:
             return best
-        return best if self.reason is Reason.BEHIND and answers[best] > self._report.applied_index else ""
+        return best if self.reason is Reason.BEHIND and responses[best] > self._report.applied_index else ""
 
     def _move(self, address: str, now: float) -> None:
         if self.server and self.reason is not Reason.CHOICE:

@@ -70,10 +70,10 @@ class HomeFailover(Failover):
         self._needed_index = self._report.applied_index
         return self._home if now >= self._used_at.get(self._home, -math.inf) + pause_s else ""
 
-    def _least_behind(self, answers: Mapping[str, int]) -> str:
+    def _least_behind(self, responses: Mapping[str, int]) -> str:
         """Prefers the server's own copy during a loss of quorum, when operators save and compare the copies."""
         if self.server == self._home and self.reason is not Reason.SILENT:
             return ""
-        if self._home in answers and (not self.server or answers[self._home] >= self._report.applied_index):
+        if self._home in responses and (not self.server or responses[self._home] >= self._report.applied_index):
             return self._home
-        return super()._least_behind(answers)
+        return super()._least_behind(responses)

@@ -1,6 +1,6 @@
 """Decides when the node list answers lookups of single nodes (docs/design/dns.md#node-names). Pure.
 
-A released list does not serve in an outage. So the list stays pinned until each name that it has answered has a kept answer of its own.
+A released list does not serve in an outage. So the list stays pinned until each name that it has answered has a kept response of its own.
 """
 
 from __future__ import annotations

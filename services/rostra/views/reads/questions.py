@@ -1,6 +1,6 @@
 """Reads of one service or node that wait for the server without a task or a timer of their own.
 
-The usual read is answered within milliseconds. Any other one goes on in a task, which has the time limits and the kept answers.
+The usual read is answered within milliseconds. Any other one goes on in a task, which has the time limits and the kept responses.
 """
 
 from __future__ import annotations

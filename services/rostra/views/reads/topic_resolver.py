@@ -2,7 +2,7 @@
 
 A name is a topic of its own, whether it exists or not. Two cases need the list of nodes or services, which is then subscribed like any
 other topic: what looks like the ID of a node, and a server of version 0.2, for which each random name would be a subscription. If the list
-lacks the name, the answer is an empty view with the index of the list.
+lacks the name, the response is an empty view with the index of the list.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MAX_NAME: Final = 65_536
 _UUID = re.compile(r"[0-9a-fA-F]{8}-([0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}")
 
 Found = tuple[View, TopicSubscription]
-"""The view that answers, and the subscription that decides how fresh the answer is: that of the view, or that of the list."""
+"""The view that answers, and the subscription that decides how fresh the response is: that of the view, or that of the list."""
 
 
 class TopicResolver:

@@ -1,4 +1,4 @@
-"""Readers that wait for a view to change. Each wakes once, when its own answer has changed; nothing polls.
+"""Readers that wait for a view to change. Each wakes once, when its own response has changed; nothing polls.
 
 The readers of the same topics form a group, which listens to the views and reads them once for all of its readers. When a view changes, its
 listener only adds the group to a queue. A little later the readers' ``changed`` functions are called in slices, so that thousands of them
@@ -24,7 +24,7 @@ from rostra.views.subscriptions.subscription import TopicSubscription
 
 _DEPTH: Final = metrics.QUEUE_DEPTH.labels("waits")
 WAKES: Final = 16
-"""Most readers that are woken in one turn of the loop. Each then needs far more time for its answer than its check did."""
+"""Most readers that are woken in one turn of the loop. Each then needs far more time for its response than its check did."""
 BEHIND_S: Final = 0.05
 BEHIND_PERIOD_S: Final = 1.0
 """When a barrier has waited for the first time, ``WAKES`` holds for the second instead of a turn. The barrier may be behind thousands of

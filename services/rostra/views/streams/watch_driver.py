@@ -29,7 +29,7 @@ from rostra.common.role_clients.catalog_stream import CatalogStreamClient, Watch
 from rostra.common.role_clients.messages import (
     REPORT_S,
     UNASKED,
-    BarrierAnswer,
+    BarrierResponse,
     Delta,
     Ended,
     KeptNotice,
@@ -91,7 +91,7 @@ class WatchDriver:
         self.upstream = ""
         self.applied = AppliedIndex()
         self.ready = False
-        """Whether a server has reported its freshness, so that stale reads get an answer."""
+        """Whether a server has reported its freshness, so that stale reads get a response."""
         self.fresh_until = math.inf
         """Until when the last confirmation of a server counts that the views are up to date. Infinite before ``run``."""
         self._stream: WatchStream | None = None
@@ -204,11 +204,11 @@ class WatchDriver:
     @property
     def answers_fresh(self) -> bool:
         """Whether a question can do without a barrier. Only barriers wait for a leader, and notice a log that was put back."""
-        if not self.subscriptions.fresh_answers or self._stream is None or self.subscriptions.history.awaited:
+        if not self.subscriptions.fresh_responses or self._stream is None or self.subscriptions.history.awaited:
             return False
         return self._contact.known_leader and not (self._contact.hindrance or self.barriers.leaderless or self.tokens.renewing)
 
-    def count_fresh_answer(self, consistency: Consistency) -> None:
+    def count_fresh_response(self, consistency: Consistency) -> None:
         """Takes note of a read whose question was its barrier."""
         metrics.count_request()
         self._count(consistency, 1)
@@ -232,7 +232,7 @@ class WatchDriver:
         if stream.place.index < progress.place.index:
             stream.place = progress.place
             self.subscriptions.history.reached(stream.place)
-        self._answered(BarrierAnswer(UNASKED, progress.index))
+        self._answered(BarrierResponse(UNASKED, progress.index))
 
     async def live(self, subscription: TopicSubscription) -> None:
         """Waits until a topic is live on a stream, or its question is answered. The caller has pinned the topic.
@@ -349,7 +349,7 @@ class WatchDriver:
         is_same_cluster = stream.cluster_id == self.subscriptions.cluster_id
         if not is_same_cluster or stream.relation is Relation.OTHER:
             self._drop_views(upstream.address, was_put_back=is_same_cluster)
-        self.subscriptions.fresh_answers = stream.fresh_answers
+        self.subscriptions.fresh_responses = stream.fresh_responses
         self.subscriptions.finds_addresses = stream.finds_addresses
         self.subscriptions.marks_merged_deltas = stream.marks_merged_deltas
         self.subscriptions.open(stream.cluster_id, stream.relation, tells_changes=stream.tells_changes)
@@ -408,7 +408,7 @@ class WatchDriver:
                 if barrier.consistency is Consistency.DEFAULT:
                     self._sent_mark = self.read_hint()
                 if not self.tokens.renewing and (index := stream.reach(barrier.consistency)):
-                    self._answered(BarrierAnswer(barrier.number, index, None))
+                    self._answered(BarrierResponse(barrier.number, index, None))
                 else:
                     requests.append(barrier)
                 self._to_send.set()  # the other consistency may be due too
@@ -454,7 +454,7 @@ class WatchDriver:
         if contact.known_leader:
             self.barriers.leader_seen()
             if self.subscriptions.history.awaited:
-                self._probe()  # the answer tells whether the server lags, or its log was put back
+                self._probe()  # the response tells whether the server lags, or its log was put back
 
     async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
@@ -473,11 +473,11 @@ class WatchDriver:
                 self.update_applied()
             event = await stream.receive()
 
-    def _take(self, event: Delta | BarrierAnswer | SnapshotPart | Resumed | TokenStates | Ended | KeptNotice) -> None:
+    def _take(self, event: Delta | BarrierResponse | SnapshotPart | Resumed | TokenStates | Ended | KeptNotice) -> None:
         match event:
             case Delta():
                 self._came_live(self.subscriptions.delta(event))
-            case BarrierAnswer():
+            case BarrierResponse():
                 self._answered(event)
             case SnapshotPart():
                 if event.receipt:
@@ -531,19 +531,19 @@ class WatchDriver:
         for coming in self._coming.pop(subscription, ()):
             _refuse(coming, error)
 
-    def _answered(self, answer: BarrierAnswer) -> None:
-        if answer.error is not None:
-            delay_s = self.barriers.failed(answer.number, self._loop.time())
+    def _answered(self, response: BarrierResponse) -> None:
+        if response.error is not None:
+            delay_s = self.barriers.failed(response.number, self._loop.time())
             self._loop.call_later(delay_s + 0.001, self._to_send.set)  # a timer may be early by the clock's resolution
             return
-        if answer.number != UNASKED and self.subscriptions.history.is_lost(answer.index):
+        if response.number != UNASKED and self.subscriptions.history.is_lost(response.index):
             self._drop_views(self.upstream, was_put_back=True)
             raise Resync("the log ends before the views")
-        if answer.number != UNASKED:
+        if response.number != UNASKED:
             self.subscriptions.history.awaited = 0  # the server has got so far, even if it names no places
         waiting = self.barriers.depth
-        reached = self.barriers.reached(answer.number, answer.index)
-        self._fresh(answer.index)
+        reached = self.barriers.reached(response.number, response.index)
+        self._fresh(response.index)
         if reached is not None:
             barrier, futures = reached
             if barrier.consistency is Consistency.DEFAULT:

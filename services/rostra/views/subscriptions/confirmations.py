@@ -1,7 +1,7 @@
-"""Decides which kept answers still count (docs/design/views.md#answers-in-an-outage).
+"""Decides which kept responses still count (docs/design/views.md#answers-in-an-outage).
 
-A server that has confirmed an answer tells once when it changes, or when it has to forget the answer. A confirmation counts until the next
-stream opens, and so through an outage. Pure.
+A server that has confirmed a response tells once when it changes, or when it has to forget the response. A confirmation counts until the
+next stream opens, and so through an outage. Pure.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from rostra.common.role_clients.messages import Keep, KeptNotice
 from rostra.views.subscriptions.subscription import TopicSubscription
 
 RECENT_S: Final = 5.0
-"""An older server tells no changes. An answer then counts if it was confirmed at most this long before the server was last heard."""
+"""An older server tells no changes. A response then counts if it was confirmed at most this long before the server was last heard."""
 MAX_IN_FLIGHT: Final = 128
 """Most confirmations that the server has not answered yet. Reads wait behind no more than these."""
 
@@ -37,7 +37,7 @@ class Confirmations:
         self._in_flight: set[int] = set()
 
     def begin_round(self, kept: Iterable[TopicSubscription], *, is_told: bool) -> None:
-        """Lets no answer count until the server has confirmed it. The last ones in ``kept`` are confirmed first."""
+        """Lets no response count until the server has confirmed it. The last ones in ``kept`` are confirmed first."""
         self._due.clear()
         was_told, last_round = self.is_told, self._round
         self.is_told, self._is_open, self._round = is_told, True, last_round + 1
@@ -53,7 +53,7 @@ class Confirmations:
         self._in_flight.clear()
 
     def mark_of(self, subscription: TopicSubscription) -> int:
-        """Returns the number by which the server names the answer; 0 if the server tells no changes."""
+        """Returns the number by which the server names the response; 0 if the server tells no changes."""
         if self.is_told and not subscription.mark:
             subscription.mark = next(self._marks)
             self._by_mark[subscription.mark] = subscription
@@ -70,7 +70,7 @@ class Confirmations:
         self.request(subscription)
 
     def request(self, subscription: TopicSubscription) -> None:
-        """Has the server confirm a kept answer. An empty one never serves, and needs no confirmation."""
+        """Has the server confirm a kept response. An empty one never serves, and needs no confirmation."""
         if self._is_open and self.is_told and subscription.kept_at is not None and len(subscription.view):
             self._due[self.mark_of(subscription)] = None
 
@@ -89,7 +89,7 @@ class Confirmations:
         return requests
 
     def told(self, notice: KeptNotice) -> TopicSubscription | None:
-        """Returns the kept answer if the server has refused to confirm it, because its topic has a higher index."""
+        """Returns the kept response if the server has refused to confirm it, because its topic has a higher index."""
         was_requested = notice.mark in self._in_flight
         self._in_flight.discard(notice.mark)
         if (kept := self._by_mark.get(notice.mark)) is None:
@@ -101,7 +101,7 @@ class Confirmations:
         return kept if was_requested and notice.changed_index else None
 
     def valid_at(self, kept: TopicSubscription) -> float | None:
-        """Returns the last time at which a kept answer was known to be right; None if it must not serve."""
+        """Returns the last time at which a kept response was known to be right; None if it must not serve."""
         if kept.kept_at is None or kept.view.index < kept.changed_index:
             return None
         if self.is_told:

@@ -22,28 +22,28 @@ KEPT_OVERHEAD: Final = 2048
 
 
 class Kept:
-    """The kept views; the least recently used go first. Empty ones have a limit of their own, so that random names displace no answer."""
+    """The kept views; the least recently used go first. Empty ones have a limit of their own, so that random names displace no response."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
         self._bytes = 0
-        self._answers: OrderedDict[Topic, tuple[TopicSubscription, int]] = OrderedDict()
+        self._responses: OrderedDict[Topic, tuple[TopicSubscription, int]] = OrderedDict()
         self._missing: OrderedDict[Topic, tuple[TopicSubscription, int]] = OrderedDict()
         self._last: WeakValueDictionary[tuple[TopicKind, str], View] = WeakValueDictionary()
-        """The last answer about each name, for any token."""
+        """The last response about each name, for any token."""
 
     def __iter__(self) -> Iterator[TopicSubscription]:
-        return iter([each for each, _ in (*self._answers.values(), *self._missing.values())])
+        return iter([each for each, _ in (*self._responses.values(), *self._missing.values())])
 
     def get(self, topic: Topic) -> TopicSubscription | None:
-        for table in (self._answers, self._missing):
+        for table in (self._responses, self._missing):
             if (found := table.get(topic)) is not None:
                 table.move_to_end(topic)
                 return found[0]
         return None
 
     def take(self, topic: Topic) -> TopicSubscription | None:
-        table = self._answers if topic in self._answers else self._missing
+        table = self._responses if topic in self._responses else self._missing
         if topic not in table:
             return None
         found, size = table.pop(topic)
@@ -60,13 +60,13 @@ class Kept:
             if len(self._missing) > MAX_MISSING:
                 self._missing.popitem(last=False)
         elif size <= self._max_bytes // 4:
-            self._answers[subscription.topic] = (subscription, size)
+            self._responses[subscription.topic] = (subscription, size)
             self._bytes += size
             while self._bytes > self._max_bytes:
-                self.take(next(iter(self._answers)))
+                self.take(next(iter(self._responses)))
 
     def share(self, subscription: TopicSubscription) -> None:
-        """Lets a view share its content with the last answer to another token, if that was the same."""
+        """Lets a view share its content with the last response to another token, if that was the same."""
         topic, view = subscription.topic, subscription.view
         if subscription.visible_set:
             other = self._last.get((topic.kind, topic.name), view)

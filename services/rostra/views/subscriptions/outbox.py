@@ -26,7 +26,7 @@ class Outbox:
         self._postponed: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._keys: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._coming: set[TopicSubscription] = set()
-        """Subscriptions of keys and sessions that were sent, until the first answer."""
+        """Subscriptions of keys and sessions that were sent, until the first response."""
         self.passed = 0
         """How many of these were answered while others waited to be sent."""
 

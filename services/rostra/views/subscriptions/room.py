@@ -42,7 +42,7 @@ class Room:
         self._max_topics = self._trim_at = max_topics
         self._pinned = self._pinned_before = 0
         """Most keys and sessions that were pinned at a time since the last sweep, and before it. As many may be idle: thousands of watchers
-        that got their answers together are about to ask again."""
+        that got their responses together are about to ask again."""
         self.view_bytes = view_bytes
         self._room = {True: view_bytes, False: view_bytes}
         """By how many bytes the views of keys and sessions, and the others, may grow before they are counted again."""

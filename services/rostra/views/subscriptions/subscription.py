@@ -9,7 +9,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place
 from rostra.common.model.topics import NAMED, Entry, Topic
 from rostra.errors import RostraError
-from rostra.views.answer import Answer
+from rostra.views.one_shot_view import OneShotView
 from rostra.views.view import View
 
 EVERYTHING: Final = "*"
@@ -18,7 +18,7 @@ EVERYTHING: Final = "*"
 
 class TopicSubscription:
     """A topic that the hub keeps up to date, whether or not there is a stream. ``visible_set`` is that of its last snapshot. ``loaded``:
-    the view has a snapshot, and may be read. ``view`` is only an ``Answer`` until the name comes again or is subscribed.
+    the view has a snapshot, and may be read. ``view`` is only an ``OneShotView`` until the name comes again or is subscribed.
 
     ``number`` is its number on the stream (0: not on the stream), and ``token`` the secret that it was subscribed with. ``subscribed_at``
     and ``live_at`` are positions; ``live_at`` is None until the topic is live. ``parts`` are the entries of an incomplete snapshot.
@@ -28,7 +28,8 @@ class TopicSubscription:
     ``is_question``: the request on the stream asks only once; its ``subscribed_at`` is 0 until it is sent. ``questions`` counts them, and
     ``answered_at`` is the position at which the last answered one was sent. ``kept_at`` is the time of a kept view, until the view is
     ``loaded`` again; else None. ``version`` is that of a kept view in a catalog of this process. ``is_early``: the question was sent to a
-    server that may lag behind this process. ``consistency`` is what the open question demands, and ``answered_as`` what its answer proved.
+    server that may lag behind this process. ``consistency`` is what the open question demands, and ``answered_as`` what its response
+    proved.
 
     ``mark`` names a kept view on the stream, and ``confirmed_in`` is the round in which a server confirmed it (``confirmations``).
     ``changed_index`` is that of the last change that a server has reported without its content, and ``merged_index`` that
@@ -37,7 +38,7 @@ class TopicSubscription:
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
     subscription. ``refusal`` is why the topic was given up, unless its permissions changed. ``refused`` are the secrets that the server has
-    not accepted for the topic since its last answer. ``is_preloaded``: one of the ``pins`` is that of ``rostra.views.preloader``.
+    not accepted for the topic since its last response. ``is_preloaded``: one of the ``pins`` is that of ``rostra.views.preloader``.
     """
 
     __slots__ = (
@@ -78,12 +79,12 @@ class TopicSubscription:
         "visible_set",
     )
 
-    def __init__(self, topic: Topic, now: float, answer: Answer | None = None) -> None:
+    def __init__(self, topic: Topic, now: float, response: OneShotView | None = None) -> None:
         self.topic = topic
-        if answer is not None:
-            self.view: View = answer
+        if response is not None:
+            self.view: View = response
         else:
-            self.view = Answer(topic) if topic.kind in NAMED else View(topic)
+            self.view = OneShotView(topic) if topic.kind in NAMED else View(topic)
         self.loaded = False
         self.last_used = now
         self.pins = 0
@@ -115,8 +116,8 @@ class TopicSubscription:
         self.resumes_to: int | None = None
 
     def make_view(self) -> View:
-        """Returns the view. Makes it of the first answer, if there is only that."""
-        if isinstance(self.view, Answer):
+        """Returns the view. Makes it of the first response, if there is only that."""
+        if isinstance(self.view, OneShotView):
             self.view = self.view.to_view()
         return self.view
 

@@ -3,8 +3,9 @@
 Each event of the stream is a method call, which updates the views (``rostra.views.view``); ``take`` returns the requests to send.
 Topics are subscribed on demand. The first reads of a service or node are *questions*: the server answers each once, and sends no changes.
 
-A server that lags behind this process gets questions too, because it may be the only one left. Its answer counts as a kept view, unless the
-one that is here is newer. But it may lack a new name or token: after an empty answer or a refusal, the question waits for it to catch up.
+A server that lags behind this process gets questions too, because it may be the only one left. Its response counts as a kept view, unless
+the one that is here is newer. But it may lack a new name or token: after an empty response or a refusal, the question waits for it to catch
+up.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from rostra.common.model.history import History, Place, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, TopicKind, for_older_server, weight
 from rostra.common.role_clients.messages import ALL_MARKS, Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, PermissionDenied, Resync, UnknownToken
-from rostra.views.answer import Answer, answer_size
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
+from rostra.views.one_shot_view import OneShotView, answer_size
 from rostra.views.reader import NearTopics
 from rostra.views.subscriptions.confirmations import Confirmations
 from rostra.views.subscriptions.kept import MAX_MISSING, Kept
@@ -32,7 +33,8 @@ from rostra.views.view import View
 QUESTIONS: Final = 2
 """A name is asked so often before it is subscribed. One look-up of a program may be two questions: for IPv4 and for IPv6."""
 MANY_READERS: Final = 8
-"""A name with this many waiting reads is subscribed despite ``MAX_MISSING``. Otherwise each new read would discard the answer in flight."""
+"""A name with this many waiting reads is subscribed despite ``MAX_MISSING``. Otherwise each new read would discard the response in
+flight."""
 
 
 class Subscriptions:
@@ -77,7 +79,7 @@ class Subscriptions:
         """Grows with every change of a view, and with every view that is added or released."""
         self.takes_questions = True
         """Whether the last server answers questions. One of version 0.2 takes each for a subscription."""
-        self.fresh_answers = False
+        self.fresh_responses = False
         """Whether a question to the last server can carry its consistency."""
         self.finds_addresses = True
         """Whether the last server has a topic for each address. Servers up to version 0.6 have none."""
@@ -110,7 +112,7 @@ class Subscriptions:
 
     def ask(self, topic: Topic, now: float, consistency: Consistency = Consistency.STALE) -> TopicSubscription:
         """Asks about a service or node, or subscribes to it if it was asked often enough. A question that has been sent is asked again,
-        because its answer may be older than this call. A question that reads of different consistency share is a stale one, so that no
+        because its response may be older than this call. A question that reads of different consistency share is a stale one, so that no
         stale read waits for a leader."""
         found = self._topics.get(topic)
         if found is not None and found.consistency is not consistency:
@@ -131,7 +133,7 @@ class Subscriptions:
             self._release(subscription)
 
     def is_open(self, subscription: TopicSubscription) -> bool:
-        """Whether it is a question that waits for its answer."""
+        """Whether it is a question that waits for its response."""
         return subscription.is_question and self._topics.get(subscription.topic) is subscription
 
     def position(self) -> int:
@@ -155,7 +157,7 @@ class Subscriptions:
         if found is not None and found.version == version:
             found.kept_at = now
             self.confirmations.confirm(found)
-            if type(found.view) is Answer and found.view.renders > 1:
+            if type(found.view) is OneShotView and found.view.renders > 1:
                 self._kept.take(topic)
                 found.make_view()
                 self._kept.share(found)
@@ -166,8 +168,8 @@ class Subscriptions:
             return None
         self.history.reached(near.place)
         if found is None:
-            answer = Answer(topic, self.history.name, content.index, content.entries, answer_size(content.entries))
-            found = TopicSubscription(topic, now, answer)
+            response = OneShotView(topic, self.history.name, content.index, content.entries, answer_size(content.entries))
+            found = TopicSubscription(topic, now, response)
         else:
             self._kept.take(topic)
             self._update_near(found, content)
@@ -190,9 +192,9 @@ class Subscriptions:
     def covers(self, barrier: Barrier, subscription: TopicSubscription) -> bool:
         """Whether the view is as fresh as the barrier proves.
 
-        This is so if the topic was live before the barrier was sent, because its deltas then arrived before the answer. It is also so if
-        the topic was subscribed after the answer, because the server then took the snapshot from a state that had reached the barrier. A
-        topic whose snapshot was in progress is not covered, no matter where in the stream the answer was.
+        This is so if the topic was live before the barrier was sent, because its deltas then arrived before the response. It is also so if
+        the topic was subscribed after the response, because the server then took the snapshot from a state that had reached the barrier. A
+        topic whose snapshot was in progress is not covered, no matter where in the stream the response was.
         """
         if self._opened_at is None or barrier.sent_at < self._opened_at or subscription.live_at is None:
             return False
@@ -230,7 +232,7 @@ class Subscriptions:
         self._lists.update(each for each in lists if each.loaded)
 
     def _forget_addresses(self) -> None:
-        """An older server would end the stream if it were asked to confirm the answer about an address."""
+        """An older server would end the stream if it were asked to confirm the response about an address."""
         self.changes += 1
         for subscription in (*self._topics.values(), *self._kept):
             if subscription.topic.kind is TopicKind.ADDRESS:
@@ -319,9 +321,9 @@ class Subscriptions:
         entries = self._translated(part.entries)
         if subscription.parts is None:
             if part.once and not (part.more or subscription.view.lasts):
-                return self._first_answer(subscription, part, entries)
+                return self._first_response(subscription, part, entries)
             subscription.parts, subscription.parts_size = [], 0
-            if part.more and not subscription.is_early:  # a large answer is a subscription, so that no further reader begins it again
+            if part.more and not subscription.is_early:  # a large response is a subscription, so that no further reader begins it again
                 subscription.is_question = False
                 subscription.make_view()
         size = sum(map(weight, entries))
@@ -330,9 +332,9 @@ class Subscriptions:
         self._room.received(subscription, size, is_last=not part.more)
         return None if part.more or not subscription.number else self._load(subscription, part)
 
-    def _first_answer(self, subscription: TopicSubscription, part: SnapshotPart, entries: tuple[Entry, ...]) -> TopicSubscription | None:
+    def _first_response(self, subscription: TopicSubscription, part: SnapshotPart, entries: tuple[Entry, ...]) -> TopicSubscription | None:
         size = answer_size(entries, part.packed_bytes) if part.packed_bytes else sum(map(weight, entries))
-        subscription.view = Answer(subscription.topic, self.history.name, part.index, entries, size)
+        subscription.view = OneShotView(subscription.topic, self.history.name, part.index, entries, size)
         subscription.view.hides = part.hides
         return self._answered(subscription, part.index, is_fresh=part.fresh)
 
@@ -425,7 +427,7 @@ class Subscriptions:
         return subscription
 
     def notice(self, notice: KeptNotice) -> None:
-        """Takes what the server says about kept answers."""
+        """Takes what the server says about kept responses."""
         if notice.mark == ALL_MARKS:
             self.confirmations.begin_round((*self._kept, *self._topics.values()), is_told=True)
             return
@@ -485,7 +487,7 @@ class Subscriptions:
         once, may_share = subscription.is_question, subscription.may_share and bool(subscription.topic.visible_set)
         subscription.may_share, subscription.is_early = True, once and self.history.awaited > 0
         limit = 0 if subscription.loaded else self._room.view_bytes
-        if not (once and self.fresh_answers) or subscription.is_early:  # only a barrier tells if the log was put back
+        if not (once and self.fresh_responses) or subscription.is_early:  # only a barrier tells if the log was put back
             subscription.consistency = Consistency.STALE
         return Subscribe(
             subscription.number,
@@ -530,7 +532,7 @@ class Subscriptions:
         return subscription
 
     def _answered(self, subscription: TopicSubscription, index: int, *, is_fresh: bool) -> TopicSubscription | None:
-        """Ends a question, and keeps its view. ``index`` is that of the answer. Returns None if the question has to be asked again."""
+        """Ends a question, and keeps its view. ``index`` is that of the response. Returns None if the question has to be asked again."""
         if not subscription.is_question:
             raise Resync(f"{subscription.topic} was answered once where that was not asked")
         if subscription.is_early and not (self.history.awaited and len(subscription.view)):

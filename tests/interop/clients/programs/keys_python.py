@@ -53,9 +53,9 @@ threading.Timer(0.2, kv.delete, ["app/b"]).start()
 say("prefix watched", kv.get("app/", recurse=True, index=index, wait="30s")[1])
 index, _ = kv.get("app/new")
 threading.Timer(0.2, kv.put, ["app/new", "here"]).start()
-while (answer := kv.get("app/new", index=index, wait="30s"))[1] is None:
-    index = answer[0]
-say("created", answer[1])
+while (response := kv.get("app/new", index=index, wait="30s"))[1] is None:
+    index = response[0]
+say("created", response[1])
 
 first = session.create("nm", ttl=20, lock_delay=0, behavior="release")
 second = session.create("other", ttl=20, behavior="delete")

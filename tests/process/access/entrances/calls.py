@@ -33,7 +33,7 @@ class Outcome(enum.Enum):
     REFUSED = "refused"
     NOT_OFFERED = "not offered"
     UNAVAILABLE = "unavailable"
-    """No connection, no server behind the listener, or no answer in time."""
+    """No connection, no server behind the listener, or no response in time."""
     FAILED = "failed"
 
 
@@ -64,7 +64,7 @@ class Sample:
     is_filtered: bool = False
     """It may be answered, though other requests of its name are refused."""
     has_no_record: bool = False
-    """It aims at a record that does not exist. It may get any answer, but must change nothing."""
+    """It aims at a record that does not exist. It may get any response, but must change nothing."""
     is_disruptive: bool = False
     """It would end or change the cluster, or succeeds for nobody. No control sends it."""
     is_in_batch: bool = False
@@ -77,7 +77,7 @@ class Sample:
 
 
 @dataclass(frozen=True)
-class Answer:
+class Response:
     outcome: Outcome
     status: str
     content: bytes
@@ -130,7 +130,7 @@ def filled(value: Any, words: Mapping[str, str]) -> Any:
 
 class Connection:
     """A caller at a listener. Threads may share it. With ``datacenter``, requests ask for that one. ``limit_s`` is how long
-    they wait for an answer."""
+    they wait for a response."""
 
     def __init__(self, listener: Listener, caller: Caller, datacenter: str = "", limit_s: float = 0.0) -> None:
         self._limit_s = limit_s or stretched(LIMIT_S)
@@ -149,7 +149,7 @@ class Connection:
         if self._channel is not None:
             self._channel.close()
 
-    def ask(self, sample: Sample) -> Answer:
+    def ask(self, sample: Sample) -> Response:
         return self._ask_route(sample) if sample.line else self._ask_method(sample)
 
     def stream(self, sample: Sample) -> Iterator[Message]:
@@ -213,7 +213,7 @@ class Connection:
             raise
         return connection
 
-    def _ask_method(self, sample: Sample) -> Answer:
+    def _ask_method(self, sample: Sample) -> Response:
         content = b""
         try:
             with closing(self.stream(sample)) as messages:
@@ -225,12 +225,12 @@ class Connection:
                         break
         except grpc.RpcError as error:
             code = error.code().name
-            return Answer(OUTCOMES.get(code, Outcome.FAILED), code, content + str(error.details()).encode())
+            return Response(OUTCOMES.get(code, Outcome.FAILED), code, content + str(error.details()).encode())
         if REFUSAL.search(content):
-            return Answer(Outcome.REFUSED, "OK", content)
-        return Answer(Outcome.FAILED if ERROR.search(content) else Outcome.ANSWERED, "OK", content)
+            return Response(Outcome.REFUSED, "OK", content)
+        return Response(Outcome.FAILED if ERROR.search(content) else Outcome.ANSWERED, "OK", content)
 
-    def _ask_route(self, sample: Sample) -> Answer:
+    def _ask_route(self, sample: Sample) -> Response:
         connection = None
         try:
             connection = self.send(sample.line)
@@ -243,15 +243,15 @@ class Connection:
                 self._idle.append(connection)
                 connection = None
         except (ssl.SSLError, ConnectionError, TimeoutError) as error:
-            return Answer(Outcome.UNAVAILABLE, type(error).__name__, b"")
+            return Response(Outcome.UNAVAILABLE, type(error).__name__, b"")
         finally:
             if connection is not None:
                 connection.close()
         if status == 403 or (status in (409, 500) and REFUSAL.search(content)):  # Consul's forms for transactions and the keyring
-            return Answer(Outcome.REFUSED, str(status), content)
+            return Response(Outcome.REFUSED, str(status), content)
         if status == 401:  # "ACL support disabled"
-            return Answer(Outcome.NOT_OFFERED, str(status), content)
-        return Answer(Outcome.ANSWERED if status < 400 else Outcome.FAILED, str(status), content)
+            return Response(Outcome.NOT_OFFERED, str(status), content)
+        return Response(Outcome.ANSWERED if status < 400 else Outcome.FAILED, str(status), content)
 
     def _connect(self) -> http.client.HTTPConnection:
         if self._context is None:

@@ -131,7 +131,7 @@ class Cluster(Guarded):
             yield connection
 
     def inside(self, node: Node, request: Sample, role: str = "consensus") -> Any:
-        """The first answer at a socket, after a Hello."""
+        """The first response at a socket, after a Hello."""
         with self.socket(node, role) as connection, closing(connection.stream(request)) as messages:
             return next(message for message in messages if "hello" not in {field.name for field, _ in message.ListFields()})
 

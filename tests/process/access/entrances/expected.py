@@ -40,7 +40,7 @@ PUBLIC: Final = {
     "AclService/ExplainAcl": "the same",
     "AclService/ResolveAclToken": "the same",
 }
-"""Anybody gets an answer, and why. It may name members, but no other hidden record."""
+"""Anybody gets a response, and why. It may name members, but no other hidden record."""
 
 FILTERED: Final = frozenset({
     "GET /v1/catalog/nodes", "GET /v1/catalog/services", "GET /v1/catalog/service/{service}", "GET /v1/catalog/node/{node}",

@@ -52,7 +52,7 @@ class Reader:
     def __init__(self, listener: Listener, caller: Caller, sample: Sample) -> None:
         self._connection, self._sample = Connection(listener, caller), sample
         self.has_begun = threading.Event()
-        """Set when the first answer is there, or none will come."""
+        """Set when the first response is there, or none will come."""
         self.was_open = False
 
     def __str__(self) -> str:
@@ -61,14 +61,14 @@ class Reader:
     def read(self) -> str:
         """Returns what is wrong, or nothing."""
         try:
-            with closing(self._connection), closing(self._answers()) as answers:
-                for answer in answers:
-                    if REFUSAL.search(answer):
+            with closing(self._connection), closing(self._answers()) as responses:
+                for response in responses:
+                    if REFUSAL.search(response):
                         break
                     self.was_open = True
                     self.has_begun.set()
-                    if any(word in answer for word in LATER):
-                        return f"shows {answer[:200]!r}"
+                    if any(word in response for word in LATER):
+                        return f"shows {response[:200]!r}"
         except grpc.RpcError as error:
             self.was_open |= error.code() is grpc.StatusCode.UNIMPLEMENTED
             return "does not end" if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED else ""

@@ -27,7 +27,7 @@ HIDDEN: Final = (
     *(word.encode() for word in (*shared.NAMES, *SECRETS, CANARY, "app/x", "app/lock", "10.0.0.1")),
     base64.b64encode(CANARY.encode()),
 )
-"""No answer may have one of these, unless its request has it."""
+"""No response may have one of these, unless its request has it."""
 
 _PUBLIC_KEY: Final = ec.generate_private_key(ec.SECP256R1()).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 METHOD_CONFIG: Final = json.dumps({"JWTValidationPubKeys": [_PUBLIC_KEY.decode()], "JWTSupportedAlgs": ["ES256"]})
@@ -81,12 +81,12 @@ def write(api: Api, node: str, words: dict[str, str]) -> None:
 
 
 def must(api: Api, line: str) -> Any:
-    """The answer to a request that must succeed."""
+    """The response to a request that must succeed."""
     method, target, *body = line.split(" ", 2)
     content = "".join(body)
-    answer = api.ask(method, target, json.loads(content) if content.startswith(("{", "[")) else content or None)
-    assert answer.status_code == 200, f"{line}: {answer.text}"
-    return answer.json() if answer.content else None
+    response = api.ask(method, target, json.loads(content) if content.startswith(("{", "[")) else content or None)
+    assert response.status_code == 200, f"{line}: {response.text}"
+    return response.json() if response.content else None
 
 
 def new_id() -> str:

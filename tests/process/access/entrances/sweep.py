@@ -1,4 +1,4 @@
-"""Sends all requests, and finds the answers that a caller without permissions must not get."""
+"""Sends all requests, and finds the responses that a caller without permissions must not get."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing
 from typing import Final
 
 from . import methods, routes
-from .calls import GRPC_PORT, HTTP, SERVER_PORT, Answer, Caller, Connection, Listener, Outcome, Sample, filled
+from .calls import GRPC_PORT, HTTP, SERVER_PORT, Caller, Connection, Listener, Outcome, Response, Sample, filled
 from .expected import FILTERED, LACKING_RIGHT, MAY_NAME, OPEN_TO_AGENTS, OPEN_WITHOUT_TLS, PUBLIC
 from .records import HIDDEN
 
@@ -64,19 +64,19 @@ COUNTS: Final = {
     "GET /v1/console/traffic": (b'"steps":[',),
     "GET /v1/console/dns": (b'"answered":',),
 }
-"""These answers have no names of records, only numbers: of instances, of processes, of free bytes."""
+"""These responses have no names of records, only numbers: of instances, of processes, of free bytes."""
 
-Judge = Callable[[Connection, Sample, Answer], str]
-"""Returns what is wrong with an answer, or nothing."""
+Judge = Callable[[Connection, Sample, Response], str]
+"""Returns what is wrong with a response, or nothing."""
 
 
-def shown(connection: Connection, sample: Sample, answer: Answer) -> list[bytes]:
-    """The hidden words that the answer has, and the request has not. A refusal may name the agent that was asked."""
+def shown(connection: Connection, sample: Sample, response: Response) -> list[bytes]:
+    """The hidden words that the response has, and the request has not. A refusal may name the agent that was asked."""
     asked = str(filled([sample.line, *sample.messages], connection.words)).encode() + connection.caller.secret.encode()
     asked += routes.DNS_QUESTION if "dns-query" in sample.name else b""
-    names_members = sample.name in PUBLIC or answer.outcome is not Outcome.ANSWERED
+    names_members = sample.name in PUBLIC or response.outcome is not Outcome.ANSWERED
     words = HIDDEN if names_members else (*HIDDEN, *MEMBERS)
-    content = LACKING_RIGHT.sub(b"", answer.content)
+    content = LACKING_RIGHT.sub(b"", response.content)
     if sample.name in MAY_NAME:
         content = MAY_NAME[sample.name].sub(b"", content)
     return [word for word in (*words, *COUNTS.get(sample.name, ())) if word in content and (word in MEMBERS or word not in asked)]
@@ -90,28 +90,28 @@ def only_reads(sample: Sample) -> bool:
     return not sample.is_disruptive and (sample.name.startswith("GET ") or sample.name in FILTERED or sample.name in PUBLIC)
 
 
-def without_permissions(connection: Connection, sample: Sample, answer: Answer) -> str:
-    if words := shown(connection, sample, answer):
+def without_permissions(connection: Connection, sample: Sample, response: Response) -> str:
+    if words := shown(connection, sample, response):
         return f"shows {words}"
     if connection.listener.demands_certificate and connection.caller.certificate is None:
-        return "" if answer.outcome is Outcome.UNAVAILABLE else "gets in without a certificate"
-    if answer.outcome is Outcome.UNAVAILABLE:
+        return "" if response.outcome is Outcome.UNAVAILABLE else "gets in without a certificate"
+    if response.outcome is Outcome.UNAVAILABLE:
         return "is not answered"
-    return "" if answer.outcome in (Outcome.REFUSED, Outcome.NOT_OFFERED) or may_be_answered(sample) else "is not refused"
+    return "" if response.outcome in (Outcome.REFUSED, Outcome.NOT_OFFERED) or may_be_answered(sample) else "is not refused"
 
 
-def with_permissions(connection: Connection, sample: Sample, answer: Answer) -> str:
+def with_permissions(connection: Connection, sample: Sample, response: Response) -> str:
     """The control: the request is well formed, its record exists, and a filter that is missing would show."""
-    if answer.outcome is Outcome.NOT_OFFERED:
+    if response.outcome is Outcome.NOT_OFFERED:
         is_promised = connection.listener.kind == GRPC_PORT and not sample.name.startswith(BETWEEN_ROLES)
         return "is not offered" if is_promised else ""
-    if sample.name in LOGINS or any(words in answer.content for words in ADMITTED):
+    if sample.name in LOGINS or any(words in response.content for words in ADMITTED):
         return ""
     if sample.has_no_record:
-        return "is refused" if answer.outcome is Outcome.REFUSED else ""
-    if answer.outcome is not Outcome.ANSWERED:
+        return "is refused" if response.outcome is Outcome.REFUSED else ""
+    if response.outcome is not Outcome.ANSWERED:
         return "fails"
-    return "shows nothing" if sample.name in FILTERED and sample.name not in EMPTY and not shown(connection, sample, answer) else ""
+    return "shows nothing" if sample.name in FILTERED and sample.name not in EMPTY and not shown(connection, sample, response) else ""
 
 
 def sweep(
@@ -124,7 +124,7 @@ def sweep(
     threads: int = THREADS,
     limit_s: float = 0.0,
 ) -> None:
-    """Sends each request to each listener for each caller. Fails with all wrong answers. What would disrupt the cluster is sent only if
+    """Sends each request to each listener for each caller. Fails with all wrong responses. What would disrupt the cluster is sent only if
     all other answers are right."""
     with ExitStack() as stack:
         connections = [
@@ -136,9 +136,9 @@ def sweep(
         for is_disruptive in (False, True):
             part = [call for call in calls if call[1].is_disruptive == is_disruptive]
             wrong: defaultdict[str, list[str]] = defaultdict(list)
-            for (connection, sample), answer in zip(part, pool.map(lambda call: call[0].ask(call[1]), part), strict=True):
-                if problem := judge(connection, sample, answer):
-                    wrong[f"{sample}\n  {problem}"].append(f"{connection}: {answer}")
+            for (connection, sample), response in zip(part, pool.map(lambda call: call[0].ask(call[1]), part), strict=True):
+                if problem := judge(connection, sample, response):
+                    wrong[f"{sample}\n  {problem}"].append(f"{connection}: {response}")
             text = [f"{what}, {len(places)} times, as at {places[0]}" for what, places in wrong.items()]
             assert not text, "\n" + "\n".join(text)
 

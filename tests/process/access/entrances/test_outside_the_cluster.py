@@ -15,7 +15,7 @@ from ....interop.access.agents import GOSSIP_KEY
 from ...tls.pki import Pki
 from ..guarded import REFUSED, ROOT, SETTINGS, UNCHECKED, UNKNOWN, ask, status
 from . import methods, records, routes
-from .calls import GRPC_PORT, HTTP, ROLE_LISTENER, SERVER_PORT, Answer, Caller, Connection, Outcome, Sample
+from .calls import GRPC_PORT, HTTP, ROLE_LISTENER, SERVER_PORT, Caller, Connection, Outcome, Response, Sample
 from .cluster import SOON_S, Cluster, members_at
 from .expected import FILTERED
 from .expiry import streams_of_the_agent
@@ -120,11 +120,11 @@ def is_judged_by_the_agent(sample: Sample) -> bool:
     return bool(sample.line) or sample.name.startswith((*methods.OF_THE_NODE, methods.XDS))
 
 
-def without_servers(connection: Connection, sample: Sample, answer: Answer) -> str:
+def without_servers(connection: Connection, sample: Sample, response: Response) -> str:
     """A request may also fail, because no server answers."""
-    if words := shown(connection, sample, answer):
+    if words := shown(connection, sample, response):
         return f"shows {words}"
-    return "is answered" if answer.outcome is Outcome.ANSWERED and not may_be_answered(sample) else ""
+    return "is answered" if response.outcome is Outcome.ANSWERED and not may_be_answered(sample) else ""
 
 
 def test_without_servers_no_policy_gives_more_than_it_says(one: Cluster) -> None:

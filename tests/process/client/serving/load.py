@@ -1,4 +1,4 @@
-"""Requests to a service while its processes are replaced: by DNS, with answers kept as long as resolvers keep them, and by ``choose``."""
+"""Requests to a service while its processes are replaced: by DNS, with responses kept as long as resolvers keep them, and by ``choose``."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ from ...harness.deployment import HOST, Deployment
 from ...harness.http import PLAIN
 
 KEPT_S = 0.5
-"""How long an answer of DNS is used, although its TTL is 0."""
+"""How long a response of DNS is used, although its TTL is 0."""
 PAUSE_S = 0.01
 LIMIT_S = 10.0
 
 
 class Load:
-    """Begins with the block. ``answers`` counts them by way and process; ``failures`` has everything else that a client met with."""
+    """Begins with the block. ``responses`` counts them by way and process; ``failures`` has everything else that a client met with."""
 
     def __init__(self, agent: Deployment, service: str) -> None:
-        self.answers: Counter[tuple[str, int]] = Counter()
+        self.responses: Counter[tuple[str, int]] = Counter()
         self.failures: list[str] = []
         self._agent = agent
         self._service = service
@@ -46,7 +46,7 @@ class Load:
 
     def has_answers_of(self, process: int) -> bool:
         """Of each way."""
-        return all(self.answers[way, process] for way in ("dns", "client"))
+        return all(self.responses[way, process] for way in ("dns", "client"))
 
     async def _run(self) -> None:
         no_pool = httpx.Limits(max_keepalive_connections=0)
@@ -85,12 +85,12 @@ class Load:
 
     async def _look_up(self) -> list[str]:
         question = dns.message.make_query(f"{self._service}.service.consul.", "SRV")
-        answer = await dns.asyncquery.udp(question, HOST, port=self._agent.ports.dns, timeout=stretched(LIMIT_S))
-        (records,) = (rrset for rrset in answer.answer if rrset.rdtype == dns.rdatatype.SRV)
+        response = await dns.asyncquery.udp(question, HOST, port=self._agent.ports.dns, timeout=stretched(LIMIT_S))
+        (records,) = (rrset for rrset in response.answer if rrset.rdtype == dns.rdatatype.SRV)
         return [f"{HOST}:{record.port}" for record in records]
 
     async def _ask(self, way: str, http: httpx.AsyncClient, address: str) -> None:
-        answer = await http.get(f"http://{address}/", timeout=stretched(LIMIT_S))
-        assert answer.status_code == httpx.codes.OK, answer
-        found: Any = answer.json()
-        self.answers[way, found["process"]] += 1
+        response = await http.get(f"http://{address}/", timeout=stretched(LIMIT_S))
+        assert response.status_code == httpx.codes.OK, response
+        found: Any = response.json()
+        self.responses[way, found["process"]] += 1

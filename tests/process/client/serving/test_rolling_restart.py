@@ -41,7 +41,7 @@ def test_workers_of_gunicorn(agent: Deployment, serve: Serve) -> None:
     master = serve(agent.http_address, "gunicorn", "shop:app", f"--bind={HOST}:{free_port()}", *workers)
     old = eventually(lambda: len(found := processes(agent.api)) == 4 and found, 30.0, "four are found")
     with Load(agent, "shop") as load:
-        eventually(lambda: load.answers, 10.0)
+        eventually(lambda: load.responses, 10.0)
         master.send(signal.SIGHUP)
         new = eventually(lambda: len(found := processes(agent.api)) == 4 and not found & old and found, 30.0, "four others are found")
         eventually(lambda: any(map(load.has_answers_of, new)), 10.0)

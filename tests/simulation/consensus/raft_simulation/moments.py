@@ -29,7 +29,7 @@ class Moments:
     change: float = 0.0
     """A leader changes the membership: it is cut off from most others."""
     round_answered: float = 0.0
-    """The answer to a read round is under way: it is late, and the leader is cut off."""
+    """The response to a read round is under way: it is late, and the leader is cut off."""
     granted: float = 0.0
     """An append that gives a read grant is under way: it is late, and the follower is cut off."""
     transferred: float = 0.0

@@ -29,7 +29,7 @@ OLD_TERMS = replace(
     ROUGH, snapshot_s=0, options=structs.replace(OPTIONS, max_append_entries=1, max_inflight=1), moments=Moments(office=0.5, commit=0.3)
 )
 """Thesis figure 3.7 again and again: logs part while leaders come and go, and what an old leader left arrives entry by entry."""
-LATE_ANSWERS = replace(LEASES, lease_reads=False, moments=Moments(round_answered=0.05))
+LATE_RESPONSES = replace(LEASES, lease_reads=False, moments=Moments(round_answered=0.05))
 EARLY_CHANGES = replace(
     CHANGES,
     spares=0,
@@ -69,7 +69,7 @@ class HintsLate(Core):
 
 
 class NeverStepsDown(Core):
-    """Keeps office without a quorum's answers. That breaks no promise about reads: leases and rounds alone must keep those."""
+    """Keeps office without a quorum's responses. That breaks no promise about reads: leases and rounds alone must keep those."""
 
     def quorum_contact_at(self) -> float:
         return math.inf
@@ -304,7 +304,7 @@ MUTANTS = [
     Mutant(Core, replace(ROUGH, wipe=0.5, wiped_id_returns=True), name="ReusesWipedId"),
     Mutant(VotesAfterRestart, RESTARTS),
     Mutant(CommitsOldTerms, OLD_TERMS),
-    Mutant(JoinsASentRound, LATE_ANSWERS),
+    Mutant(JoinsASentRound, LATE_RESPONSES),
     Mutant(ChangesBeforeOwnTerm, EARLY_CHANGES),
     Mutant(NeverStepsDown, WILD_CLOCKS, name="ClocksBeyondTheLeaseBound"),
     Mutant(CommitsWithoutTheGranted, GRANTED),
@@ -326,7 +326,7 @@ CONTROLS = [
     Mutant(Core, OVERLAPS),
     Mutant(NeverStepsDown, RESTARTS),
     Mutant(Core, OLD_TERMS),
-    Mutant(NeverStepsDown, LATE_ANSWERS),
+    Mutant(NeverStepsDown, LATE_RESPONSES),
     Mutant(Core, EARLY_CHANGES),
     Mutant(Core, LATE_GRANTS),
     Mutant(Core, TRANSFERS),

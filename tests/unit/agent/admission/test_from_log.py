@@ -71,7 +71,7 @@ def credentials(secrets: ClusterSecrets, cluster_id: str = "") -> NodeCredential
 @pytest.mark.parametrize("seed", range(8))
 @in_virtual_time
 async def test_of_servers_that_start_together_with_two_files_only_those_of_one_file_start(seed: int) -> None:
-    async with Cluster(seed, Faults(lost_request=0.1, lost_answer=0.1, late=0.1)) as cluster:
+    async with Cluster(seed, Faults(lost_request=0.1, lost_response=0.1, late=0.1)) as cluster:
         files = [OURS, THEIRS] * 3
         found = await asyncio.gather(*(start(cluster, each, first_index=1 + seed % 2 * 1000) for each in files), return_exceptions=True)
         await asyncio.sleep(30)  # the late transactions arrive

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.agent.admission.entry import new_cluster_secrets
-from rostra.agent.admission.exchange import Admit, Answer, Request, ShowAuthority
+from rostra.agent.admission.exchange import AdmissionResponse, Admit, Request, ShowAuthority
 from rostra.agent.admission.joining_node import JoiningNode
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.port import AdmissionPort
@@ -29,7 +29,7 @@ from ...catalog.conftest import stop
 FIRST = new_cluster_secrets("consul.")
 PRESENT = with_new_authority(with_new_authority(FIRST))
 REQUEST = Admit("secret", 0, "n", "key", "token")
-ADMITTED = Answer(servers=("a server",))
+ADMITTED = AdmissionResponse(servers=("a server",))
 
 
 class Server:
@@ -41,11 +41,11 @@ class Server:
         NodeKeys(settings).keep_cluster_secrets(PRESENT, CertificateNames.of("dc1", "consul"))
         tls = server_context(Certificates("tls.internal_rpc", settings.tls.internal_rpc), protocols=(), ask_clients=False)
         self.port = AdmissionPort("127.0.0.1", self.number, tls, self._answer)
-        self.shown = Answer(authority="".join((PRESENT.authority, *PRESENT.former_authorities)))
+        self.shown = AdmissionResponse(authority="".join((PRESENT.authority, *PRESENT.former_authorities)))
         self.decision = ADMITTED
         self.admits: list[Request] = []
 
-    async def _answer(self, request: Request, host: str) -> Answer:
+    async def _answer(self, request: Request, host: str) -> AdmissionResponse:
         if isinstance(request, ShowAuthority):
             return self.shown
         self.admits.append(request)
@@ -84,11 +84,11 @@ async def test_a_server_that_awaits_its_first_tokens_is_no_cluster_and_is_not_as
 
 @pytest.mark.ci
 async def test_it_waits_unless_the_refusal_is_final(server: Server) -> None:
-    server.decision = Answer(error="a living node has the name")
+    server.decision = AdmissionResponse(error="a living node has the name")
     assert await server.joining_node().ask_once(REQUEST) is None
     with pytest.raises(RostraError, match="the invitation expired on 1970"):
         await server.joining_node(expires_s=1).ask_once(REQUEST)
-    server.decision = Answer(error="revoked", is_final=True)
+    server.decision = AdmissionResponse(error="revoked", is_final=True)
     with pytest.raises(RostraError, match="revoked"):
         await server.joining_node().ask_once(REQUEST)
 

@@ -15,7 +15,7 @@ import pytest
 from cryptography import x509
 from msgspec.structs import replace
 
-from rostra.agent.admission.exchange import MAX_LINE_BYTES, Answer
+from rostra.agent.admission.exchange import MAX_LINE_BYTES, AdmissionResponse
 from rostra.agent.admission.keys import MAX_FORMER, NodeKeys, certify_member, new_authority, with_new_authority
 from rostra.agent.tls.authority import fingerprint, has_same_terms, make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
@@ -88,8 +88,8 @@ def test_the_secrets_fit_into_one_line_after_any_number_of_changes() -> None:
         after_changes(MAX_FORMER + 3), gossip_keys=(os.urandom(32),) * (MAX_KEYS + 2), seal_to="a" * 100, ancestors=("a" * 36,) * 20
     )
     known = tuple(map(fingerprint_of, (secrets.authority, *secrets.former_authorities)))
-    answer = Answer(heritage=secrets, servers=(f"[{'f' * 39}]:65535",) * 5, epoch=2**62, authorities=known)
-    assert len(msgspec.json.encode(answer)) < MAX_LINE_BYTES
+    response = AdmissionResponse(heritage=secrets, servers=(f"[{'f' * 39}]:65535",) * 5, epoch=2**62, authorities=known)
+    assert len(msgspec.json.encode(response)) < MAX_LINE_BYTES
     assert known[0] == fingerprint(secrets.authority.encode())
 
 

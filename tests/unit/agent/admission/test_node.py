@@ -118,13 +118,13 @@ async def test_the_token_of_a_living_node_admits_no_other_key(site):
 async def test_a_server_renews_its_certificate_without_another(tmp_path, hangs):
     server, asked = await Site(tmp_path).server.begin(FILE), asyncio.Event()
 
-    async def no_answer(*_):
+    async def no_response(*_):
         asked.set()
         if hangs:
             await asyncio.Event().wait()
         raise Unavailable("down")
 
-    server.ask = no_answer
+    server.ask = no_response
     part = renewal.Renewal(server.settings, server.identity, server.certificates, server, str, None, server.environment)
     await part.start()
     running = asyncio.create_task(part.run())

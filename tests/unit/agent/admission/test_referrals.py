@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.exchange import MAX_REFERRED, Answer, ShowAuthority, checked
+from rostra.agent.admission.exchange import MAX_REFERRED, AdmissionResponse, ShowAuthority, checked
 from rostra.agent.admission.joining_node import JoiningNode, any_server
-from rostra.agent.admission.servers import NoAnswer, first_answer
+from rostra.agent.admission.servers import NoAnswer, first_response
 from rostra.agent.tls.authority import make_key
 from rostra.common.admission.invitation import read_invitation
 from rostra.errors import RostraError
@@ -32,7 +32,7 @@ def referred_node(site):
     async def ask_split_server(address, context, name, request):
         if address == CATALOG:
             return await ask(f"127.0.0.1:{site.port}", context, name, request)
-        return checked(address, request, Answer(error="elsewhere", issuers=(CATALOG,)))
+        return checked(address, request, AdmissionResponse(error="elsewhere", issuers=(CATALOG,)))
 
     node.ask = ask_split_server
     return node
@@ -44,10 +44,10 @@ def test_only_a_few_valid_addresses_of_the_first_referral_are_tried():
     async def ask(address):
         asked.append(address)
         ports = ("no address\n", *(f"127.0.{len(asked)}.{number}:8303" for number in range(1, 50)))
-        return checked(address, ShowAuthority(), Answer(error="elsewhere", issuers=ports))
+        return checked(address, ShowAuthority(), AdmissionResponse(error="elsewhere", issuers=ports))
 
     with pytest.raises(NoAnswer, match="its catalog runs on another host"):
-        asyncio.run(first_answer(["127.0.0.1:8303"], ask))
+        asyncio.run(first_response(["127.0.0.1:8303"], ask))
     assert sorted(asked[1:]) == [f"127.0.1.{number}:8303" for number in range(1, MAX_REFERRED)]
 
 

@@ -83,10 +83,10 @@ async def test_a_node_whose_response_was_lost_finishes_with_its_used_invitation(
     invitation, node, is_lost = await invite(site, for_servers=True), site.node("second"), asyncio.Event()
 
     async def losing(*arguments):
-        if (answer := await ask(*arguments)).heritage:
+        if (response := await ask(*arguments)).heritage:
             is_lost.set()
             await asyncio.Event().wait()
-        return answer
+        return response
 
     node.ask = losing
     first_start = asyncio.create_task(node.start(f"-invite={invitation.text}"))
@@ -104,9 +104,9 @@ async def test_an_older_node_can_repeat_its_unsigned_request_until_its_first_rep
     request = Admit((await invite(site, for_servers=for_servers)).secret, 0, "older", public_part(key).decode(), str(uuid.uuid4()))
     with_another_invitation = replace(request, invitation=(await invite(site, for_servers=for_servers)).secret)
     for each in (request, request, with_another_invitation):
-        answer = await send(site, each)
-        assert answer.heritage if for_servers else answer.gossip_keys
-    await send(site, partial(signed, Renew("older", request.key, request.token, epoch=answer.epoch), key))
+        response = await send(site, each)
+        assert response.heritage if for_servers else response.gossip_keys
+    await send(site, partial(signed, Renew("older", request.key, request.token, epoch=response.epoch), key))
     with pytest.raises(Unavailable, match=NOT_SIGNED):
         await send(site, with_another_invitation)
 
@@ -116,7 +116,7 @@ async def test_an_older_replica_can_repeat_its_request_which_gives_no_secret(sit
     secret = (await invite(site)).secret
     request = Admit(secret, 0, "dns", public_part(make_key()).decode(), str(uuid.uuid4()), is_edge=True)
     for _ in range(2):
-        answer = await send(site, request)
-        assert (bool(answer.certificate), answer.gossip_keys, answer.heritage) == (True, (), None)
+        response = await send(site, request)
+        assert (bool(response.certificate), response.gossip_keys, response.heritage) == (True, (), None)
     with pytest.raises(Unavailable, match=NOT_SIGNED):
         await send(site, replace(request, invitation=(await invite(site)).secret, is_edge=False))

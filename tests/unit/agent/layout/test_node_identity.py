@@ -10,7 +10,7 @@ import pytest
 from rostra.agent.layout.identity import NodeIdentity
 from rostra.agent.layout.identity_rules import FORGOTTEN_S, RESTART_S, STALE_NAME_S, WAIT_S, NodeFacts
 from rostra.agent.layout.identity_search import setup_of
-from rostra.agent.layout.missing_flags import ANSWER_S
+from rostra.agent.layout.missing_flags import RESPONSE_S
 from rostra.agent.node.sole_roles import SUCCESSOR
 from rostra.agent.tokens import AgentTokens
 from rostra.common.model.identity import Identity
@@ -224,7 +224,7 @@ async def test_a_process_waits_for_its_role_and_with_an_older_log_for_the_return
     process.peer.refused_ids = {"first", SUCCESSOR}
     search = process.find()
     assert not await ends(search, FORGOTTEN_S + 1)
-    assert process.peer.role_requests < 2 * FORGOTTEN_S / ANSWER_S
+    assert process.peer.role_requests < 2 * FORGOTTEN_S / RESPONSE_S
     process.peer.refused_ids.clear()
     assert await ends(search) is (role == "local")
     assert await ends(search, RESTART_S)

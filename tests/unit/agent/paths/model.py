@@ -31,7 +31,7 @@ class Ask:
     passing: bool = False
     filtered: bool = False
     ignores_case: bool = False
-    """In the order of the answer."""
+    """In the order of the response."""
 
     @property
     def filter(self):
@@ -91,7 +91,7 @@ class Model:
         self.keys[key] = value
 
     def change(self, ask):
-        """One write that changes the answer for every caller."""
+        """One write that changes the response for every caller."""
         if ask.kind in ("key", "folder"):
             self.put("app/B", str(self.index).encode())
         else:
@@ -100,7 +100,7 @@ class Model:
             self.register(registration(f"Bnew{self.index}", "z0", name, ("BLUE", "v1"), 80, own, STATUSES[0]))
 
     def rows(self, ask, who):
-        """The answer, never empty. Capitals come first, except in the list of nodes and with ``ignores_case``."""
+        """The response, never empty. Capitals come first, except in the list of nodes and with ``ignores_case``."""
         rows = getattr(self, f"_{ask.kind}")(ask, who)
         assert rows, (ask, who)
         return sorted(rows, key=lambda row: row[0].lower()) if ask.ignores_case else rows

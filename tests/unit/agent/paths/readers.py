@@ -47,10 +47,10 @@ FROM_PROTO = {
 
 
 async def http(agent, ask, who, **more):
-    answer = await agent.get(ask.url(**more), who)
-    assert answer.status == 200, (ask, who, answer.body)
-    rows = json.loads(answer.body)
-    return list(map(FROM_JSON[ask.kind], rows.items() if ask.kind == "names" else rows)), answer.index
+    response = await agent.get(ask.url(**more), who)
+    assert response.status == 200, (ask, who, response.body)
+    rows = json.loads(response.body)
+    return list(map(FROM_JSON[ask.kind], rows.items() if ask.kind == "names" else rows)), response.index
 
 
 def _token(who):
@@ -74,10 +74,10 @@ async def whole(channel, ask, who, *, paged=False, **fields):
     rows, after, scope = [], "", {"state": catalog.HEALTH_STATUS_UNSPECIFIED} if ask.kind == "checks" else {}
     while True:
         request = getattr(catalog, f"{method}Request")(**_conditions(ask), **scope, **fields, paged=paged, after=after)
-        answer = await getattr(CatalogServiceStub(channel), method)(request, metadata=_token(who))
-        rows += map(FROM_PROTO[ask.kind], getattr(answer, field))
-        if not (after := answer.next):
-            return rows, answer.meta.index
+        response = await getattr(CatalogServiceStub(channel), method)(request, metadata=_token(who))
+        rows += map(FROM_PROTO[ask.kind], getattr(response, field))
+        if not (after := response.next):
+            return rows, response.meta.index
 
 
 async def pages(channel, ask, who):

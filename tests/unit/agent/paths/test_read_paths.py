@@ -226,8 +226,8 @@ async def test_dns_has_what_is_not_critical(tmp_path, place, first_way):
     async with site_with(tmp_path, 8, SMALL) as site, site.agent(place) as agent:
         for number, tags in enumerate([(), ("bLUE",), ("V1",), ()]):
             question = dns.message.make_query(".".join((*tags, "Web.service.consul")), "SRV").to_wire()
-            answer = await agent.get(f"/dns-query?dns={urlsafe_b64encode(question).decode().rstrip('=')}", "anonymous")
-            records = [record for each in dns.message.from_wire(answer.body).answer for record in each]
+            response = await agent.get(f"/dns-query?dns={urlsafe_b64encode(question).decode().rstrip('=')}", "anonymous")
+            records = [record for each in dns.message.from_wire(response.body).answer for record in each]
             rows = site.model.rows(Ask("instances", "web", tags=tags), "anonymous")
             expected = sorted((row[0].lower(), row[2]) for row in rows if row[4] != "critical")
             assert sorted((each.target.labels[0].decode().lower(), each.port) for each in records) == expected != []

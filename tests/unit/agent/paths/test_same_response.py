@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from rostra.common.model.consistency import Consistency
-from rostra.gateway.http.answer import Date
+from rostra.gateway.http.response import Date
 from tests.support.waiting import until
 
 from .live_node import LAYOUTS, PATHS, ROOT, live_node

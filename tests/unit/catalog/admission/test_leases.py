@@ -27,9 +27,9 @@ class Leases(Raft):
     """``names`` are the servers with a lease."""
 
     def configuration(self, request: consensus_pb2.GetConfigurationRequest) -> consensus_pb2.GetConfigurationResponse:
-        answer = super().configuration(request)
-        answer.engine = "etcd"
-        return answer
+        response = super().configuration(request)
+        response.engine = "etcd"
+        return response
 
 
 @pytest.mark.parametrize(

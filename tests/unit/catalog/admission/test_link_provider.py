@@ -13,7 +13,7 @@ import pytest
 from cryptography import x509
 from msgspec.structs import replace
 
-from rostra.agent.admission.exchange import STOPPED, AdmitLink, Answer, Renew
+from rostra.agent.admission.exchange import STOPPED, AdmissionResponse, AdmitLink, Renew
 from rostra.agent.admission.keys import new_authority
 from rostra.agent.admission.office import Office
 from rostra.agent.admission.proof import signed
@@ -109,19 +109,19 @@ async def test_the_port_returns_a_client_certificate_and_no_secret(world):
     office, key = Office(world.role, keys, CertificateNames.of("dc1", "consul")), make_key()
     request = AdmitLink((await invite(world)).secret, 0, public_part(key).decode())
     assert (await office.answer(replace(request, key="corrupt"), HOST)).is_final
-    assert await office.answer(replace(request, is_dry_run=True), HOST) == Answer()
+    assert await office.answer(replace(request, is_dry_run=True), HOST) == AdmissionResponse()
     assert await states(world) == [("east", "invited")]
 
     admitted = await office.answer(request, HOST)
     renewal = Renew("link-east", request.key, "", names=("localhost",), advertised=HOST, replica_state=STOPPED)
     renewed = await office.answer(signed(renewal, key, ssl.PEM_cert_to_DER_cert(SECRETS.authority)), HOST)
 
-    for answer in (admitted, renewed):
-        assert replace(answer, certificate="", issuers=(), server_ports=(), cluster="") == Answer(
+    for response in (admitted, renewed):
+        assert replace(response, certificate="", issuers=(), server_ports=(), cluster="") == AdmissionResponse(
             authority=SECRETS.authority, member="link-east"
         )
-        assert [address.rpartition(":")[2] for address in (*answer.issuers, *answer.server_ports)] == ["8303", "8300"]
-        extension = x509.load_pem_x509_certificate(answer.certificate.encode()).extensions.get_extension_for_class
+        assert [address.rpartition(":")[2] for address in (*response.issuers, *response.server_ports)] == ["8303", "8300"]
+        extension = x509.load_pem_x509_certificate(response.certificate.encode()).extensions.get_extension_for_class
         assert [each.value for each in extension(x509.SubjectAlternativeName).value] == ["link.invalid", "rostra:node:link-east"]
         assert list(extension(x509.ExtendedKeyUsage).value) == [x509.ExtendedKeyUsageOID.CLIENT_AUTH]
     unsigned = replace(renewal, token=token_of(world, "link-east").secret_id)

@@ -82,7 +82,7 @@ OPEN = {
 """The methods that need no right, and why."""
 
 ELSEWHERE = {"AuthorizeOperation", "MirrorKeyChange", "RemoveServer", "RenewSessions"}
-"""What they do is seen neither in the answer nor in the log."""
+"""What they do is seen neither in the response nor in the log."""
 NOT_RECORDS = {
     "hides",
     "hides_authors",
@@ -109,25 +109,25 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     await stop(world.task)
 
 
-async def first_answer(world: World, method: str) -> Message:
+async def first_response(world: World, method: str) -> Message:
     """Calls the method. Of a stream, returns the first message, or an empty one."""
     descriptor = METHODS[method]
     request = descriptor.input_type._concrete_class(**REQUESTS[method])
     call = getattr(SERVICES[descriptor.containing_service.name][1](world.channel), method)
     if not descriptor.server_streaming:
-        answer: Message = await call(request)
-        return answer
+        response: Message = await call(request)
+        return response
     stream = call() if descriptor.client_streaming else call(request)
     if descriptor.client_streaming:
         await stream.write(request)
-    answer = await stream.read()
+    response = await stream.read()
     stream.cancel()
-    return descriptor.output_type._concrete_class() if answer is aio.EOF else answer
+    return descriptor.output_type._concrete_class() if response is aio.EOF else response
 
 
-def shows(answer: Message) -> set[str]:
-    """The fields of the answer that say something about a record. Zeros do not, but the choice of a ``oneof`` does."""
-    fields = [(field, value) for field, value in answer.ListFields() if field.name not in NOT_RECORDS]
+def shows(response: Message) -> set[str]:
+    """The fields of the response that say something about a record. Zeros do not, but the choice of a ``oneof`` does."""
+    fields = [(field, value) for field, value in response.ListFields() if field.name not in NOT_RECORDS]
     return {field.name for field, value in fields if field.containing_oneof is not None or _says(value)}
 
 
@@ -146,7 +146,7 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, me
         await world.role.writes.write(Registration(Node("runner", "10.0.0.9"), service=service, checks=checks))
     before = world.role.driver.state.applied_index
     try:
-        refused = await first_answer(world, method)
+        refused = await first_response(world, method)
     except aio.AioRpcError as error:
         assert (error.code().name, str(error.details()).split(":")[0]) == ("PERMISSION_DENIED", "Permission denied")  # noqa: PT017
     else:
@@ -167,8 +167,8 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, me
     if "Link" in method:  # see tests/process/links/test_commands.py
         return
     with acting_for(MANAGEMENT):
-        answer = await first_answer(world, method)
-    assert shows(answer) or world.role.driver.state.applied_index > before or method in ELSEWHERE
+        response = await first_response(world, method)
+    assert shows(response) or world.role.driver.state.applied_index > before or method in ELSEWHERE
 
 
 def test_methods_without_a_right_are_few_and_exist() -> None:

@@ -17,7 +17,7 @@ from rostra.catalog.selection.small import MAX_LISTED, MAX_LOOKED_AT, MAX_SHARED
 from rostra.common.model.access import AccessKind, AuthMethod, Policy, Token
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.key_answers import KeyPrefix
+from rostra.common.model.key_responses import KeyPrefix
 from rostra.common.model.keys import Transaction
 from rostra.common.model.sessions import DestroySession
 from rostra.common.model.topics import NODES

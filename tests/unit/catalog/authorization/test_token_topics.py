@@ -16,13 +16,13 @@ from ..helpers import ID_1, ID_2
 
 
 async def test_the_topic_of_a_token_changes_when_it_expires_although_no_leader_removes_it():
-    answers = [TokenGrants(Token("accessor", "secret", expiration_time_ns=1001)), None]
-    access = SimpleNamespace(grants_now=lambda _: answers.pop(0), clock_ns=lambda: 1000, token_now=lambda _: None)
+    responses = [TokenGrants(Token("accessor", "secret", expiration_time_ns=1001)), None]
+    access = SimpleNamespace(grants_now=lambda _: responses.pop(0), clock_ns=lambda: 1000, token_now=lambda _: None)
     publisher = TokenTopics(access, lambda: 7).open(digest("secret"))
     changed = asyncio.Event()
     publisher.listen(changed.set)
     await asyncio.wait_for(changed.wait(), 60)
-    assert answers == []
+    assert responses == []
 
 
 async def test_the_topic_of_a_token_changes_when_the_copy_of_a_missing_policy_arrives():

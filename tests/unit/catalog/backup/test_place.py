@@ -178,18 +178,18 @@ async def test_a_server_without_the_right_to_list_saves_only_once_more(server, m
 @pytest.mark.ci
 async def test_a_place_that_hangs_is_failing(server, monkeypatch):
     await server.after(0)
-    answers = threading.Event()
+    responses = threading.Event()
     shown, show = asyncio.Event(), server.schedule._show
     monkeypatch.setattr(server.schedule, "_show", lambda report: (show(report), shown.set()))
     monkeypatch.setattr(schedule, "SILENT_S", 0)
-    monkeypatch.setattr(DirectoryDestination, "files", lambda *_: answers.wait() and [])
+    monkeypatch.setattr(DirectoryDestination, "files", lambda *_: responses.wait() and [])
     look = asyncio.create_task(server.schedule.look())
     try:
         async with asyncio.timeout(60):
             await shown.wait()
         assert server.schedule.report.is_failing
     finally:
-        answers.set()
+        responses.set()
         await look
 
 

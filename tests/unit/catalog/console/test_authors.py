@@ -51,9 +51,9 @@ async def test_a_change_names_its_token_on_every_way(world: World, write: Callab
     await world.role.writes.write(SetAccess(described))
     with acting_for(MANAGEMENT):
         await write(world, WRITE)
-    answer = await changes(world, "new")
-    assert answer.rows[0].by == console_pb2.ChangeAuthor(kind=common_pb2.AUTHOR_KIND_TOKEN, accessor=TOKEN, description="deploys " * 25)
-    assert MANAGEMENT not in str(answer)
+    response = await changes(world, "new")
+    assert response.rows[0].by == console_pb2.ChangeAuthor(kind=common_pb2.AUTHOR_KIND_TOKEN, accessor=TOKEN, description="deploys " * 25)
+    assert MANAGEMENT not in str(response)
 
 
 @pytest.mark.ci

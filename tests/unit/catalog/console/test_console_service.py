@@ -42,15 +42,15 @@ def instance(number: int, status: HealthStatus = PASSING, output: str = "", name
 async def test_a_list_says_how_many_instances_are_in_each_state(world: World) -> None:
     await world.client.register(instance(1))
     await world.client.register(instance(2, CRITICAL, "connection refused\nmore"))
-    answer = await world.console.list_service_health(Services())
-    (row,) = answer.rows
+    response = await world.console.list_service_health(Services())
+    (row,) = response.rows
     assert (row.name, row.state, row.reason, row.reason_count) == ("web", HEALTH_STATE_WARNING, "connection refused", 1)
     assert row.since_ms == 2, "the time of the log here: a millisecond for each entry"
     assert (row.instances.passing, row.instances.critical) == (1, 1)
     assert [(tag.tag, tag.instances) for tag in row.tags] == [("eu", 2)]
-    assert (answer.summary.total, answer.summary.matching, answer.summary.counts.warning) == (1, 1, 1)
-    assert answer.summary.now_ms > 0
-    assert answer.summary.meta.known_leader
+    assert (response.summary.total, response.summary.matching, response.summary.counts.warning) == (1, 1, 1)
+    assert response.summary.now_ms > 0
+    assert response.summary.meta.known_leader
 
 
 async def test_a_blocking_list_waits_for_a_change_of_health(world: World) -> None:
@@ -79,23 +79,23 @@ async def test_an_instance_has_the_checks_of_its_node_and_its_own(world: World) 
     await world.client.register(instance(1, output="é" * 3000))
     await world.client.register(instance(2))
     await world.client.register(Registration(Node("n1", "10.0.0.1"), checks=(Check("n1", "disk", "disk", WARNING),)))
-    answer = await world.console.list_instances(Instances(service="WEB"))
-    assert [(row.node, row.id, row.state) for row in answer.rows] == [
+    response = await world.console.list_instances(Instances(service="WEB"))
+    assert [(row.node, row.id, row.state) for row in response.rows] == [
         ("n1", "web-1", HEALTH_STATE_WARNING),
         ("n2", "web-2", HEALTH_STATE_PASSING),
     ]
-    assert [(check.id, check.of_node) for check in answer.rows[0].checks] == [("disk", True), ("web-http", False)]
-    assert (answer.rows[0].address, answer.rows[0].port, answer.rows[0].weight_passing) == ("10.0.0.1", 80, 1)
-    own = answer.rows[0].checks[1]
+    assert [(check.id, check.of_node) for check in response.rows[0].checks] == [("disk", True), ("web-http", False)]
+    assert (response.rows[0].address, response.rows[0].port, response.rows[0].weight_passing) == ("10.0.0.1", 80, 1)
+    own = response.rows[0].checks[1]
     assert (len(own.output.encode()), own.output_truncated) == (4096, True)
-    assert [(tag.tag, tag.instances) for tag in answer.tags] == [("eu", 2)]
+    assert [(tag.tag, tag.instances) for tag in response.tags] == [("eu", 2)]
     for one in (Instances(service="web", node="n2", id="web-2"), Instances(node="n2")):
         assert [row.id for row in (await world.console.list_instances(one)).rows] == ["web-2"]
     assert not (await world.console.list_instances(Instances(service="absent"))).rows
 
 
 async def test_an_answer_that_would_be_too_large_ends_earlier_and_says_where(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(console_servicer, "MAX_ANSWER_BYTES", 1)
+    monkeypatch.setattr(console_servicer, "MAX_RESPONSE_BYTES", 1)
     for number in (1, 2):
         await world.client.register(instance(number))
     first = await world.console.list_instances(Instances(service="web", window={"sort": "name"}))
@@ -107,11 +107,11 @@ async def test_an_answer_that_would_be_too_large_ends_earlier_and_says_where(wor
 async def test_the_overview_has_the_problems(world: World) -> None:
     await world.client.register(instance(1, CRITICAL, "refused"))
     await world.client.register(instance(2, name="api"))
-    answer = await world.console.get_overview()
-    assert [(problem.service, problem.usable, problem.instances, problem.reason) for problem in answer.problems] == [
+    response = await world.console.get_overview()
+    assert [(problem.service, problem.usable, problem.instances, problem.reason) for problem in response.problems] == [
         ("web", 0, 1, "refused")
     ]
-    assert (answer.problem_count, answer.services.passing, answer.services.critical, answer.nodes.passing) == (1, 1, 1, 2)
+    assert (response.problem_count, response.services.passing, response.services.critical, response.nodes.passing) == (1, 1, 1, 2)
 
 
 @pytest.mark.ci
@@ -138,8 +138,8 @@ async def test_a_change_is_in_the_list_in_the_overview_and_in_the_history(world:
 async def test_what_would_be_left_without_a_node(world: World) -> None:
     for registration in (instance(1), instance(2), instance(1, name="only"), instance(1, CRITICAL, name="half"), instance(2, name="half")):
         await world.client.register(registration)
-    answer = await world.console.get_node_impact("N1")
-    assert [(each.service, each.usable, each.left) for each in answer.services] == [("only", 1, 0), ("half", 1, 1), ("web", 2, 1)]
+    response = await world.console.get_node_impact("N1")
+    assert [(each.service, each.usable, each.left) for each in response.services] == [("only", 1, 0), ("half", 1, 1), ("web", 2, 1)]
     assert not (await world.console.get_node_impact("absent")).services
 
 
@@ -190,12 +190,17 @@ async def test_a_lock_says_who_holds_the_key(world: World) -> None:
     await world.role.writes.write(session(SESSION, "n1", name="worker-3", ttl="15s"))
     for key in (b"a", b"b", b"\xff"):
         await world.role.writes.write(op("lock", key, session=SESSION))
-    answer = await world.console.list_locks(console_pb2.ListLocksRequest(limit=2))
-    assert ([lock.key for lock in answer.rows], answer.total, answer.next) == ([b"a", b"b"], 3, b"b")
-    assert (answer.rows[0].name, answer.rows[0].node, answer.rows[0].ttl_ms, answer.rows[0].lock_index) == ("worker-3", "n1", 15_000, 1)
-    index = answer.rows[0].modify_index
-    assert answer.rows[0].since_ms == index, "the time of the log here: a millisecond for each entry"
-    rest = await world.console.list_locks(console_pb2.ListLocksRequest(after=answer.next, query="WORKER"))
+    response = await world.console.list_locks(console_pb2.ListLocksRequest(limit=2))
+    assert ([lock.key for lock in response.rows], response.total, response.next) == ([b"a", b"b"], 3, b"b")
+    assert (response.rows[0].name, response.rows[0].node, response.rows[0].ttl_ms, response.rows[0].lock_index) == (
+        "worker-3",
+        "n1",
+        15_000,
+        1,
+    )
+    index = response.rows[0].modify_index
+    assert response.rows[0].since_ms == index, "the time of the log here: a millisecond for each entry"
+    rest = await world.console.list_locks(console_pb2.ListLocksRequest(after=response.next, query="WORKER"))
     assert ([lock.key for lock in rest.rows], rest.total, rest.next) == ([b"\xff"], 3, b"")
 
 
@@ -281,8 +286,8 @@ async def test_an_answer_says_if_the_key_list_policy_hides_keys(tmp_path: Path, 
     world = await start(settings(tmp_path, key_list_policy=True))
     try:
         with acting_for(await token(world, f'key_prefix "" {{ policy = "{level}" }}')):
-            answers = await world.console.list_locks(console_pb2.ListLocksRequest()), await world.console.find("app")
-        assert [each.hides_keys for each in answers] == [hides, hides]
+            responses = await world.console.list_locks(console_pb2.ListLocksRequest()), await world.console.find("app")
+        assert [each.hides_keys for each in responses] == [hides, hides]
     finally:
         await stop(world.task)
 
@@ -292,8 +297,8 @@ async def test_find_says_if_it_has_not_searched_within_all_keys(world: World, mo
     found = []
     for key in (b"a", b"b/needle"):
         await world.role.writes.write(KeyOperation(KeyVerb.SET, key))
-        answer = await world.console.find("needle")
-        found.append((len(answer.hits), answer.too_many_keys))
+        response = await world.console.find("needle")
+        found.append((len(response.hits), response.too_many_keys))
     assert found == [(0, False), (0, True)]
 
 
@@ -302,8 +307,8 @@ async def test_a_check_with_a_definition_in_the_catalog_is_one_that_no_agent_run
     checks = tuple(Check("n1", name, name, PASSING, definition=CheckDefinition(**fields)) for name, fields in definitions.items())
     await world.client.register(instance(1))
     await world.client.register(Registration(Node("n1", "10.0.0.1"), checks=checks))
-    answer = await world.console.list_instances(Instances(node="n1"))
-    for shown in (answer.node_checks, answer.rows[0].checks):
+    response = await world.console.list_instances(Instances(node="n1"))
+    for shown in (response.node_checks, response.rows[0].checks):
         assert [check.id for check in shown if check.not_run] == ["tcp", "ttl"]
 
 

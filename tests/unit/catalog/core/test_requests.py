@@ -141,16 +141,16 @@ async def test_a_blocking_query_answers_when_its_own_topic_changed(world: World)
     waiting = asyncio.create_task(world.client.list_service_instances("web", options))
     await world.client.register(registration("b", service=service("db")))
     changed = await world.client.register(registration("a", service=service(port=80)))
-    answer = await waiting
-    assert answer.index == changed
-    assert [instance.service.port for instance in answer.value] == [80]
+    response = await waiting
+    assert response.index == changed
+    assert [instance.service.port for instance in response.value] == [80]
 
 
 async def test_a_blocking_query_that_times_out_gives_what_is_there(near: World) -> None:
     index = await near.client.register(registration("a"))
-    answer = await near.client.list_nodes(ReadOptions(wait_index=index + 100, wait_s=0.02))
-    assert answer.index == index
-    assert len(answer.value) == 1
+    response = await near.client.list_nodes(ReadOptions(wait_index=index + 100, wait_s=0.02))
+    assert response.index == index
+    assert len(response.value) == 1
 
 
 async def test_lists_are_narrowed_by_meta_tags_and_health(world: World) -> None:

@@ -18,9 +18,9 @@ RULES = "".join(
 
 async def ask(world, name, secret=MANAGEMENT, **fields):
     (method,) = [each.methods_by_name[name] for each in SERVICES.values() if name in each.methods_by_name]
-    request, answer = map(message_factory.GetMessageClass, (method.input_type, method.output_type))
+    request, response = map(message_factory.GetMessageClass, (method.input_type, method.output_type))
     path = f"/{method.containing_service.full_name}/{name}"
-    call = world.channel.unary_unary(path, request_serializer=request.SerializeToString, response_deserializer=answer.FromString)
+    call = world.channel.unary_unary(path, request_serializer=request.SerializeToString, response_deserializer=response.FromString)
     with acting_for(secret):
         return await call(request(**fields))
 
@@ -32,8 +32,8 @@ async def pages_of(world, name, secret=MANAGEMENT, after="", **fields):
     return found
 
 
-def entries(*answers):
-    return [each for answer in answers for field, value in answer.ListFields() if field.is_repeated for each in value]
+def entries(*responses):
+    return [each for response in responses for field, value in response.ListFields() if field.is_repeated for each in value]
 
 
 def offer(node, output=""):

@@ -135,9 +135,9 @@ async def test_the_clients_of_the_gateway_take_the_lowest_index_and_each_entry_o
     async def lagging_and_older(self, method, request, *more, **options):
         if not request.after:
             return await call(self, method, request, *more, **options)
-        answer = await ask(world, method)
-        answer.meta.index = 2
-        return answer
+        response = await ask(world, method)
+        response.meta.index = 2
+        return response
 
     with acting_for(MANAGEMENT):
         inventory, queries = await world.client.list_inventory(), await world.queries.list()
@@ -162,12 +162,12 @@ async def test_a_whole_list_is_that_of_one_moment(world, monkeypatch, at_once):
 
     monkeypatch.setattr(lists, "begin_request", begin_later)
     monkeypatch.setattr(record_lists, "begin_request", begin_later)
-    answers = asyncio.gather(*(ask(world, name, **fields) for name, fields in asked))
+    responses = asyncio.gather(*(ask(world, name, **fields) for name, fields in asked))
     await all_wait.wait()
     for name in NAMES:
         await world.role.writes.write(Deregistration(name))
     is_removed.set()
-    assert list(map(entries, await answers)) == before
+    assert list(map(entries, await responses)) == before
 
 
 @pytest.mark.ci

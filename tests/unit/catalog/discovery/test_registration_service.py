@@ -40,7 +40,7 @@ class Program:
         self.call = RegistrationServiceStub(world.channel).RegisterProgram()
 
     async def say(self, registration: catalog_pb2.Registration | None = None, **more: Any) -> registration_pb2.RegisterProgramResponse:
-        """Sends a message and returns the answer. Raises the error that ends the stream."""
+        """Sends a message and returns the response. Raises the error that ends the stream."""
         try:
             await self.call.write(registration_pb2.RegisterProgramRequest(registration=registration, **more))
             async with asyncio.timeout(60):
@@ -60,9 +60,9 @@ def on_record(world: World) -> list[tuple[str, int, HealthStatus]]:
 
 
 async def test_a_program_is_an_instance_on_a_node_that_has_no_agent(ready: World) -> None:
-    answer = await Program(ready).say(program())
-    assert answer.index == ready.role.driver.state.applied_index
-    assert answer.next_within_ms == 3333
+    response = await Program(ready).say(program())
+    assert response.index == ready.role.driver.state.applied_index
+    assert response.next_within_ms == 3333
     (instance,) = ready.role.driver.state.store.instances("web")
     assert instance.node.meta == {"rack": "a", **EXTERNAL_NODE}
     assert (instance.service.id, instance.status) == ("web", HealthStatus.PASSING)
@@ -100,8 +100,8 @@ async def test_after_a_break_a_program_continues_and_nobody_sees_a_change(ready:
 async def test_a_program_that_leaves_is_gone_at_once(ready: World) -> None:
     one = Program(ready)
     await one.say(program())
-    answer = await one.say(leaves=True)
-    assert answer.index == ready.role.driver.state.applied_index
+    response = await one.say(leaves=True)
+    assert response.index == ready.role.driver.state.applied_index
     assert await one.call.read() is aio.EOF
     assert not len(ready.role.driver.state.store.nodes)
     assert not len(ready.role.driver.state.store.sessions)

@@ -90,5 +90,5 @@ async def test_the_first_failover_succeeds_on_a_slow_network() -> None:
         assert metric("round_trip_seconds") > 0.5
         TOKEN.set("root")
         await east.queries.create(PreparedQuery("", "q", service=ServiceQuery("web", QueryFailover(1))))
-        answer = await QueryServiceStub(east.channel).ExecuteQuery(queries_pb2.ExecuteQueryRequest(query="q"))
-        assert (answer.datacenter, len(answer.instances)) == ("west", 1)
+        response = await QueryServiceStub(east.channel).ExecuteQuery(queries_pb2.ExecuteQueryRequest(query="q"))
+        assert (response.datacenter, len(response.instances)) == ("west", 1)

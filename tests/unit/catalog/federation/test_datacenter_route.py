@@ -249,8 +249,8 @@ async def test_without_a_leader_there_stale_reads_are_answered() -> None:
         for _ in range(40):
             await asyncio.sleep(0.5)
             async with asyncio.timeout(0.1):
-                answer = await CatalogServiceStub(both.west[0].channel).ListNodes(request)
-            assert "n" in [node.name for node in answer.nodes]
+                response = await CatalogServiceStub(both.west[0].channel).ListNodes(request)
+            assert "n" in [node.name for node in response.nodes]
 
 
 @in_virtual_time

@@ -110,14 +110,14 @@ async def dc1() -> AsyncIterator[aio.Channel]:
         await stop(task)
 
 
-@pytest.mark.parametrize(("asked", "answers"), [("", "dc1"), ("DC1", "dc1"), ("dc2", "dc2")])
-async def test_a_server_of_the_named_datacenter_answers_calls_and_streams(dc1: aio.Channel, asked: str, answers: str) -> None:
+@pytest.mark.parametrize(("asked", "responses"), [("", "dc1"), ("DC1", "dc1"), ("dc2", "dc2")])
+async def test_a_server_of_the_named_datacenter_answers_calls_and_streams(dc1: aio.Channel, asked: str, responses: str) -> None:
     header = common_pb2.RequestHeader(datacenter=asked)
     catalog, snapshots = catalog_pb2_grpc.CatalogServiceStub(dc1), snapshot_pb2_grpc.SnapshotServiceStub(dc1)
-    answer = await catalog.HandOverLeadership(catalog_pb2.HandOverLeadershipRequest(header=header))
-    assert answer.leader == answers
+    response = await catalog.HandOverLeadership(catalog_pb2.HandOverLeadershipRequest(header=header))
+    assert response.leader == responses
     saved = snapshots.SaveSnapshot(snapshot_pb2.SaveSnapshotRequest(header=header))
-    assert [part.data async for part in saved] == [answers.encode(), b"end"]
+    assert [part.data async for part in saved] == [responses.encode(), b"end"]
 
 
 async def test_errors_of_the_other_datacenter_come_back_as_they_were(dc1: aio.Channel) -> None:

@@ -44,17 +44,17 @@ def enabled(prefix: bytes = b"c/", keep: int = 20) -> Book:
 
 
 def page(book: Book, key: bytes, **asked: Any) -> pb.ListKeyVersionsResponse:
-    answer = pb.ListKeyVersionsResponse()
-    list(fill_page(answer, pb.ListKeyVersionsRequest(key=key, **asked), book.state, lambda key: True))
-    return answer
+    response = pb.ListKeyVersionsResponse()
+    list(fill_page(response, pb.ListKeyVersionsRequest(key=key, **asked), book.state, lambda key: True))
+    return response
 
 
 def versions(book: Book, key: bytes, **asked: Any) -> list[pb.KeyVersion]:
-    answer = page(book, key, **asked)
-    found = list(answer.versions)
-    while answer.next:
-        answer = page(book, key, page=answer.next, **asked)
-        found += answer.versions
+    response = page(book, key, **asked)
+    found = list(response.versions)
+    while response.next:
+        response = page(book, key, page=response.next, **asked)
+        found += response.versions
     return found
 
 

@@ -28,10 +28,10 @@ async def listed(world: World, prefix: bytes, **options) -> tuple[int, list[KeyV
 async def test_a_key_is_written_read_and_removed(world: World) -> None:
     written = await world.keys.write(put(b"a/\xff", b"\0\1", flags=2**64 - 1))
     assert written.applied
-    answer = await world.keys.get([b"a/\xff", b"missing"])
-    found, missing = answer.results
+    response = await world.keys.get([b"a/\xff", b"missing"])
+    found, missing = response.results
     assert (found.record.key, found.record.value, found.record.flags) == (b"a/\xff", b"\0\1", 2**64 - 1)
-    assert found.index == found.record.modify_index == written.index == answer.meta.index
+    assert found.index == found.record.modify_index == written.index == response.meta.index
     assert not missing.HasField("record")
     removed = await world.keys.write(put(b"a/\xff", verb=KeyVerb.DELETE))
     (gone,) = (await world.keys.get([b"a/\xff"])).results

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from rostra.agent.admission import exchange
 from rostra.agent.admission.environment import REAL, Environment
-from rostra.agent.admission.exchange import AdmitLink, Answer, Request, ShowAuthority
+from rostra.agent.admission.exchange import AdmissionResponse, AdmitLink, Request, ShowAuthority
 from rostra.agent.admission.keys import certify_member, new_authority, with_new_authority
 from rostra.agent.admission.link_dialler import LinkDialler
 from rostra.agent.admission.link_session import ask_any
@@ -84,13 +84,15 @@ class Provider:
         finally:
             writer.close()
 
-    def _answer(self, request) -> Answer:
+    def _answer(self, request) -> AdmissionResponse:
         if isinstance(request, ShowAuthority):
-            return Answer(authority="".join((self.secrets.authority, *self.secrets.former_authorities)), knows_links=self.knows_links)
+            return AdmissionResponse(
+                authority="".join((self.secrets.authority, *self.secrets.former_authorities)), knows_links=self.knows_links
+            )
         self.requests.append(request)
         chain = self._certify("client", request.key.encode()).decode()
-        answer = Answer(authority=self.secrets.authority, certificate=chain, member="link-east", server_ports=(self.address,))
-        return replace(answer, **self.changes)
+        response = AdmissionResponse(authority=self.secrets.authority, certificate=chain, member="link-east", server_ports=(self.address,))
+        return replace(response, **self.changes)
 
 
 @pytest.fixture
@@ -247,7 +249,7 @@ async def test_malformed_responses_and_records_only_fail_the_report(provider) ->
 
 @in_virtual_time
 async def test_servers_that_hang_hide_no_refusal() -> None:
-    async def ask(address: str) -> Answer:
+    async def ask(address: str) -> AdmissionResponse:
         await asyncio.sleep(0 if address == "g" else 3600)
         raise PermissionDenied("revoked")
 

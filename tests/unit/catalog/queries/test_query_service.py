@@ -195,16 +195,16 @@ async def test_the_next_datacenter_with_instances_answers(failover, others, expe
     here, elsewhere = book(), Elsewhere(**others)
     here.register("ill", service=service(), checks=(Check("ill", "c", "c", HealthStatus.CRITICAL, service_id="web"),))
     query = PreparedQuery(ID_1, "q", service=ServiceQuery("web", failover))
-    answer = await execution(here, elsewhere).run(query, queries_pb2.ExecuteQueryRequest())
-    assert (sorted(each.node.name for each in answer.instances), answer.datacenter, answer.failovers) == expected
+    response = await execution(here, elsewhere).run(query, queries_pb2.ExecuteQueryRequest())
+    assert (sorted(each.node.name for each in response.instances), response.datacenter, response.failovers) == expected
     assert all(within_s == 1.0 for _, within_s in elsewhere.asked)
 
 
 async def test_others_are_not_asked_if_an_instance_is_healthy_here_or_if_time_is_up():
     query = PreparedQuery(ID_1, "q", service=ServiceQuery("web", QueryFailover(9)))
     elsewhere = Elsewhere(dc2=book("far"))
-    answer = await execution(book("near"), elsewhere).run(query, queries_pb2.ExecuteQueryRequest())
-    assert (answer.datacenter, answer.failovers) == ("dc1", 0)
+    response = await execution(book("near"), elsewhere).run(query, queries_pb2.ExecuteQueryRequest())
+    assert (response.datacenter, response.failovers) == ("dc1", 0)
     await execution(book(), elsewhere).run(query, queries_pb2.ExecuteQueryRequest(header={"timeout_ms": 500}))
     assert elsewhere.asked == []
 
@@ -215,9 +215,9 @@ async def test_all_pages_are_from_the_datacenter_of_the_first(monkeypatch):
     async def page(here, there, after="", failover=QueryFailover(9), **fields):  # noqa: B008 (frozen)
         query = PreparedQuery(ID_1, "q", service=ServiceQuery("web", failover))
         request = queries_pb2.ExecuteQueryRequest(paged=True, after=after, **fields)
-        answer = await execution(here, Elsewhere(dc2=there, dc3=book("z"))).run(query, request)
-        assert answer.failovers == (answer.datacenter == "dc2")
-        return [each.node.name for each in answer.instances], answer.next
+        response = await execution(here, Elsewhere(dc2=there, dc3=book("z"))).run(query, request)
+        assert response.failovers == (response.datacenter == "dc2")
+        return [each.node.name for each in response.instances], response.next
 
     names, after = await page(book("a", "b"), book("x"))
     assert names == ["a"]

@@ -246,9 +246,9 @@ class Candidacy:
 
     async def until(self, condition: Callable[[sessions_pb2.ElectResponse], bool]) -> sessions_pb2.ElectResponse:
         async with asyncio.timeout(60):
-            while not condition(answer := await self.call.read()):
+            while not condition(response := await self.call.read()):
                 pass
-        return answer
+        return response
 
     async def end(self) -> RostraError:
         """The error that ends the stream. What was said before it may be lost, and must not be that the candidate leads."""
@@ -267,14 +267,14 @@ def in_session(**more: Any) -> Any:
 async def test_one_candidate_leads_and_the_next_follows_when_it_leaves(ready: World) -> None:
     one, two = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**10)), Candidacy(ready, b"two", session=in_session())
     await one.start()
-    first = await one.until(lambda answer: answer.leads)
+    first = await one.until(lambda response: response.leads)
     assert (first.lock_index, first.leader_value) == (1, b"one")
     second = await two.start()
     if not second.leader_value:
-        second = await two.until(lambda answer: answer.leader_value != b"")
+        second = await two.until(lambda response: response.leader_value != b"")
     assert (second.leads, second.lock_index, second.leader_value) == (False, 0, b"one")
     await one.call.done_writing()
-    taken = await two.until(lambda answer: answer.leads)
+    taken = await two.until(lambda response: response.leads)
     assert (taken.lock_index, taken.leader_value) == (2, b"two")
     two.call.cancel()
     await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
@@ -283,16 +283,16 @@ async def test_one_candidate_leads_and_the_next_follows_when_it_leaves(ready: Wo
 async def test_the_leader_can_change_its_value(ready: World) -> None:
     one = Candidacy(ready, b"one", session=in_session())
     await one.start()
-    await one.until(lambda answer: answer.leads)
+    await one.until(lambda response: response.leads)
     await one.call.write(sessions_pb2.ElectRequest(value=b"new"))
-    assert (await one.until(lambda answer: answer.leader_value == b"new")).lock_index == 1
+    assert (await one.until(lambda response: response.leader_value == b"new")).lock_index == 1
     one.call.cancel()
 
 
 async def test_a_broken_stream_frees_the_key_after_the_lock_delay(ready: World) -> None:
     one = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**15))
     await one.start()
-    await one.until(lambda answer: answer.leads)
+    await one.until(lambda response: response.leads)
     one.call.cancel()
     await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
     made, _ = await ready.sessions.create(session())
@@ -315,18 +315,18 @@ async def test_a_stream_that_breaks_while_its_session_is_created_leaves_none(rea
         yield sessions_pb2.ElectRequest(key=b"leader", session=sessions_pb2.Session(node="a", ttl="1h"))
 
     monkeypatch.setattr(servicer, "_create", create_slowly)
-    answer = asyncio.ensure_future(anext(servicer.Elect(requests(), None)))
+    response = asyncio.ensure_future(anext(servicer.Elect(requests(), None)))
     await is_created.wait()
-    answer.cancel()
+    response.cancel()
     is_broken.set()
     await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
 
 
 async def test_a_destroyed_session_ends_the_candidacy(ready: World) -> None:
     one = Candidacy(ready, b"one", session=in_session())
-    answer = await one.start()
-    await one.until(lambda answer: answer.leads)
-    await ready.sessions.destroy(answer.session)
+    response = await one.start()
+    await one.until(lambda response: response.leads)
+    await ready.sessions.destroy(response.session)
     assert isinstance(await one.end(), Conflict)
 
 
@@ -334,19 +334,19 @@ async def test_who_cannot_renew_stops_leading_before_its_session_ends(ready: Wor
     monkeypatch.setattr("rostra.catalog.sessions.election.parse_duration", lambda text: 30.0)
     one = Candidacy(ready, b"one", session=in_session())
     await one.start()
-    await one.until(lambda answer: answer.leads)
+    await one.until(lambda response: response.leads)
     ready.consensus.lead(0)
     await skip(30)
-    assert (await one.until(lambda answer: not answer.leads)).lock_index == 0
+    assert (await one.until(lambda response: not response.leads)).lock_index == 0
     ready.consensus.lead(2, here=True)
-    await one.until(lambda answer: answer.leads)
+    await one.until(lambda response: response.leads)
     one.call.cancel()
 
 
 async def test_a_stopping_catalog_gives_the_locks_back(ready: World) -> None:
     one = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**15))
     await one.start()
-    await one.until(lambda answer: answer.leads)
+    await one.until(lambda response: response.leads)
     await ready.role.sessions_servicer.stop()
     assert isinstance(await one.end(), NotReady)
     made, _ = await ready.sessions.create(session())
@@ -401,7 +401,7 @@ async def test_an_election_ends_with_the_error_if_its_value_cannot_be_stored(rea
     one = Candidacy(ready, b"one" if is_leader else too_large, session=in_session())
     await one.call.write(one.first)
     if is_leader:
-        await one.until(lambda answer: answer.leads)
+        await one.until(lambda response: response.leads)
         await one.call.write(sessions_pb2.ElectRequest(value=too_large))
     async with asyncio.timeout(20):
         assert isinstance(await one.end(), BadRequest)

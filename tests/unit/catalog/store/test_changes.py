@@ -239,8 +239,8 @@ def test_a_snapshot_and_a_restore_begin_anew() -> None:
 def history(book: Book, **request: Any) -> list[tuple[int, dict[str, int]]]:
     found = ServiceHistory(book.state, GetServiceHistoryRequest(**request), unrestricted(), now_ms(book))
     list(found.scan())
-    answer = found.answer()
-    return [(step.time_ms, {field.name: value for field, value in step.instances.ListFields()}) for step in answer.steps]
+    response = found.answer()
+    return [(step.time_ms, {field.name: value for field, value in step.instances.ListFields()}) for step in response.steps]
 
 
 def test_the_history_of_a_service_and_of_an_instance() -> None:

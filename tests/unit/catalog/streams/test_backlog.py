@@ -54,7 +54,7 @@ class Flood:
         self._request = request
         kind, servicer = type(request(0)), world.role.stream_servicer
         method = servicer.Write if kind is pb.WriteRequest else servicer.Watch
-        self.answers: Any = method(self._requests(kind(hello=make_hello(IDENTITY, "gateway", ""))), None)
+        self.responses: Any = method(self._requests(kind(hello=make_hello(IDENTITY, "gateway", ""))), None)
 
     async def _requests(self, opening: Any) -> AsyncIterator[Any]:
         yield opening
@@ -81,13 +81,13 @@ async def turns() -> None:
 )
 async def test_a_stream_is_not_read_while_its_answers_wait(guarded: World, request_of: Callable[[int], Any], most: int) -> None:
     flood = Flood(guarded, request_of)
-    async with aclosing(flood.answers) as answers, asyncio.timeout(60):
+    async with aclosing(flood.responses) as responses, asyncio.timeout(60):
         for _ in range(2):
-            await anext(answers)
+            await anext(responses)
         await turns()
         assert 0 < flood.taken <= most
         while flood.taken < 3 * most:
-            await anext(answers)
+            await anext(responses)
 
 
 @pytest.mark.parametrize(
@@ -101,11 +101,11 @@ async def test_requests_that_wait_for_their_token_count_too(guarded: World, requ
     flood = Flood(guarded, request_of)
 
     async def read() -> None:
-        async for _ in flood.answers:
+        async for _ in flood.responses:
             if flood.taken > 20:
                 return
 
-    async with aclosing(flood.answers), asyncio.timeout(60):
+    async with aclosing(flood.responses), asyncio.timeout(60):
         reading = asyncio.create_task(read())
         await turns()
         assert 0 < flood.taken <= 4

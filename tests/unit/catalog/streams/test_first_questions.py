@@ -1,4 +1,4 @@
-"""A first question needs no view and no task, and gets the answer that a view gives. The catalogs, hubs and DNS responders are real."""
+"""A first question needs no view and no task, and gets the response that a view gives. The catalogs, hubs and DNS responders are real."""
 
 from __future__ import annotations
 
@@ -65,11 +65,11 @@ def test_answers_with_and_without_a_view_are_the_same(place: str, stored: list[R
                     await write(change)
                     if isinstance(change, SetAccess) or read[-1] is Consistency.STALE:
                         await asyncio.gather(for_dns.catch_up(), for_health.catch_up(), staying.catch_up())
-                    answers = [await for_health.health(*read), await staying.health(*read)]
+                    replies = [await for_health.health(*read), await staying.health(*read)]
                     responses = [await for_dns.dns(*question), await staying.dns(*question)]
                 await watching.catch_up()
                 assert all(view.lasts for view in (await watching.reader.read(TOPICS, Consistency.DEFAULT)).views)
-                assert answers == [await watching.health(*read)] * 2
+                assert replies == [await watching.health(*read)] * 2
                 assert responses == [await watching.dns(*question)] * 2
 
     run(compare())

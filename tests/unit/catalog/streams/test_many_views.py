@@ -18,7 +18,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import Transaction
 from rostra.common.model.topics import ANY_CHECKS, NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
-from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, SnapshotPart, Subscribe, Unsubscribe
+from rostra.common.role_clients.messages import BarrierRequest, BarrierResponse, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import STILL_RECEIVING, Busy, NoLeader
 from rostra.views.access.callers import DownPolicy
 from rostra.views.hub import Hub
@@ -280,7 +280,7 @@ async def test_a_barrier_and_discovery_pass_a_batch_of_keys_at_the_server(leader
     async with CatalogStreamClient(leader.channel, IDENTITY, "test").watch() as stream:
         with others_have_their_turns(leader):
             await stream.send(*keys, Unsubscribe(1), Subscribe(99, WEB, 0, ""), BarrierRequest(1, Consistency.DEFAULT, 60.0))
-            while not isinstance(event := await stream.receive(), BarrierAnswer):
+            while not isinstance(event := await stream.receive(), BarrierResponse):
                 assert not isinstance(event, SnapshotPart) or event.subscription == 99
         answered: set[int] = set()
         while 50 not in answered:

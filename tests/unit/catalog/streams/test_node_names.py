@@ -51,8 +51,8 @@ async def test_after_many_names_no_name_goes_to_a_server(place):
         assert [await client.node(name) for name in ("new", "rack")] == ["NXDOMAIN"] * 2
         await client.write(Registration(Node("New", "10.2.0.1")), Registration(Node("x.y.Rack", "10.2.0.2")))
         await client.write(Deregistration("Host1"), Registration(Node("Host2", "10.2.0.3")))
-        answers = [await client.node(name) for name in ("new", "rack", "y.rack", "ack", "host1", "host2")]
-        assert answers == ["10.2.0.1", "NOERROR", "NOERROR", "NXDOMAIN", "NXDOMAIN", "10.2.0.3"]
+        responses = [await client.node(name) for name in ("new", "rack", "y.rack", "ack", "host1", "host2")]
+        assert responses == ["10.2.0.1", "NOERROR", "NOERROR", "NXDOMAIN", "NXDOMAIN", "10.2.0.3"]
         assert client.requests() == []
 
 

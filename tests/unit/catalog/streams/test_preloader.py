@@ -151,8 +151,8 @@ async def test_an_answer_from_many_new_names_needs_one_barrier():
     aliases = [Registration(Node(f"n{host}", "10.3.0.1"), service=Service("db", "db", address=f"host{host}.node.consul")) for host in hosts]
     async with preloading(*(instance("other", host) for host in hosts), *aliases) as client:
         with late_deltas(client, 0.05):
-            answer, elapsed_s = await timed(client.ask("db.service.consul", "SRV"))
-        assert (answer.count("node.consul"), elapsed_s < 0.2) == (len(hosts), True)
+            response, elapsed_s = await timed(client.ask("db.service.consul", "SRV"))
+        assert (response.count("node.consul"), elapsed_s < 0.2) == (len(hosts), True)
 
 
 @ci

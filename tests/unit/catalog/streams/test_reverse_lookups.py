@@ -49,8 +49,8 @@ class Recursor:
 async def test_a_lookup_is_one_question_with_any_number_of_services(place):
     async with dns_client(place) as client:
         await client.write(*MANY, instance("six", "[2001:DB8:0::04]:80"), instance("shadowed", "10.0.0.1"))
-        answers = [await client.reverse(address) for address in ("10.8.2.56", "2001:db8::4", "10.0.0.1", ADDRESS)]
-        assert answers == ["s256.service", "six.service", "a.node", "REFUSED"]
+        responses = [await client.reverse(address) for address in ("10.8.2.56", "2001:db8::4", "10.0.0.1", ADDRESS)]
+        assert responses == ["s256.service", "six.service", "a.node", "REFUSED"]
         assert client.requests() == ["NODES"] + ["ADDRESS"] * (3 if place == "client" else 0)
 
 

@@ -11,8 +11,8 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.common.role_clients.catalog_stream import NumberedWrite, WatchStream, prepare_write
 from rostra.common.role_clients.messages import (
-    BarrierAnswer,
     BarrierRequest,
+    BarrierResponse,
     Delta,
     Ended,
     Resumed,
@@ -66,7 +66,7 @@ async def test_a_watcher_that_writes_is_told_behind_the_deltas_how_far_it_has_co
         delta = await next_event(watch)
         assert isinstance(delta, Delta)
         if not near:
-            assert await next_event(watch) == BarrierAnswer(0, 1)
+            assert await next_event(watch) == BarrierResponse(0, 1)
         await others.send([NumberedWrite(1, prepare_write(registration("b"), b"2" * 16), 5.0)])
         (result,) = await others.receive()
         assert (result.index, result.watch_told) == (2, False), "of a stream that is not there"
@@ -118,7 +118,7 @@ async def test_a_barrier_comes_after_the_deltas_up_to_its_index(world: World) ->
             world.consensus.do(registration(f"n{number}", service=service()))
             last = world.consensus.last_index
             await watch.send(BarrierRequest(number, Consistency.DEFAULT, 5.0))
-            while not isinstance(event := await next_event(watch), BarrierAnswer):
+            while not isinstance(event := await next_event(watch), BarrierResponse):
                 assert isinstance(event, Delta)
                 seen[event.subscription] = event.index
             assert (event.number, event.error) == (number, None)
@@ -131,9 +131,9 @@ async def test_a_barrier_without_a_leader_is_answered_so(near: World) -> None:
     near.consensus.lead(0)
     async with near.streams.watch() as watch:
         await watch.send(BarrierRequest(1, Consistency.CONSISTENT, 0.05))
-        answer = await next_event(watch)
-        assert isinstance(answer, BarrierAnswer)
-        assert isinstance(answer.error, NoLeader)
+        response = await next_event(watch)
+        assert isinstance(response, BarrierResponse)
+        assert isinstance(response.error, NoLeader)
 
 
 async def test_who_waits_for_a_barrier_hears_that_the_catalog_still_looks_for_a_leader(near: World) -> None:

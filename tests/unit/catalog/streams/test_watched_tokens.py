@@ -17,7 +17,7 @@ from rostra.common.model.access import AccessKind, Link, Policy, RemoveAccess, R
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.role_clients.catalog_stream import WatchStream
-from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, Ended, Subscribe
+from rostra.common.role_clients.messages import BarrierRequest, BarrierResponse, Ended, Subscribe
 from rostra.common.role_clients.token_messages import TokenState, TokenStates, WatchTokens, read_grants
 from rostra.errors import BadRequest, Busy, PermissionDenied, Resync
 from rostra.views.access.callers import DownPolicy, TokenPermissions
@@ -67,7 +67,7 @@ async def states(watch: WatchStream) -> list[TokenStates]:
     """What the server says about tokens before it answers a barrier."""
     await watch.send(BarrierRequest(1, Consistency.DEFAULT, 20.0))
     found = []
-    while not isinstance(event := await watch.receive(), BarrierAnswer):
+    while not isinstance(event := await watch.receive(), BarrierResponse):
         if isinstance(event, TokenStates):
             found.append(event)
     return found
@@ -98,7 +98,7 @@ async def test_no_barrier_passes_a_change_of_permissions(world: World, hub: Hub,
     other = await hub.callers.permissions(await token(world, WRITES))
     before, changes = await permissions_of(hub, tokens), hub.changes
     assert all(world.role.access.caller_now(each.secret_id).allows(Resource.KEY, Level.READ) for each in tokens)
-    monkeypatch.setattr(token_watches, "MAX_ANSWER_BYTES", 1)  # a message for each token
+    monkeypatch.setattr(token_watches, "MAX_RESPONSE_BYTES", 1)  # a message for each token
     await world.role.writes.write(change)
     await hub.barrier(Consistency.DEFAULT)
     assert not any(permissions.is_current for permissions in before)
@@ -150,7 +150,7 @@ async def test_a_stream_hears_only_of_its_own_tokens(world: World, monkeypatch: 
 
 
 async def test_a_barrier_waits_for_all_tokens_before_it(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(token_watches, "MAX_ANSWER_BYTES", 1)  # a message for each token
+    monkeypatch.setattr(token_watches, "MAX_RESPONSE_BYTES", 1)  # a message for each token
     tokens = await members(world, 10)
     world.consensus.knows_at_once = True
     async with world.streams.watch() as watch:

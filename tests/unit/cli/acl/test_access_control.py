@@ -46,7 +46,7 @@ def sent(agent: FakeAgent) -> object:
 
 
 def test_a_denied_request_is_explained_by_its_rule(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers[EXPLAIN] = {"Allowed": False, "Decisions": [DENIED]}
+    agent.responses[EXPLAIN] = {"Allowed": False, "Decisions": [DENIED]}
     outcome = rostra("acl", "explain", SECRET, "put", "/v1/kv/app/x")
     assert sent(agent) == {"Token": SECRET, "Method": "PUT", "Path": "/v1/kv/app/x"}
     assert outcome.code == exits.DENIED
@@ -60,9 +60,9 @@ def test_a_denied_request_is_explained_by_its_rule(rostra: Rostra, agent: FakeAg
 @pytest.mark.parametrize("given", [SECRET, SECRET + " "])
 @pytest.mark.parametrize("status", [403, 404])
 def test_an_error_does_not_repeat_a_secret_that_is_given_as_an_id(rostra: Rostra, agent: FakeAgent, verb, given, status) -> None:
-    agent.answers["GET /v1/acl/tokens"] = [TOKEN]
+    agent.responses["GET /v1/acl/tokens"] = [TOKEN]
     for request in (f"GET /v1/acl/token/{SECRET}", f"DELETE /v1/acl/token/{SECRET}", f"PUT /v1/acl/token/{SECRET}/clone"):
-        agent.answers[request] = (status, "ACL not found")
+        agent.responses[request] = (status, "ACL not found")
     outcome = rostra("acl", "token", verb, "-accessor-id", given)
     assert outcome.code == exits.FAILED
     assert SECRET[8:] not in outcome.err
@@ -71,22 +71,22 @@ def test_an_error_does_not_repeat_a_secret_that_is_given_as_an_id(rostra: Rostra
 @pytest.mark.ci
 @pytest.mark.parametrize("status", [403, 404])
 def test_a_missing_token_is_reported_with_the_text_that_scripts_match(rostra: Rostra, agent: FakeAgent, status: int) -> None:
-    agent.answers[f"GET /v1/acl/token/{SECRET}"] = (status, "ACL not found")
+    agent.responses[f"GET /v1/acl/token/{SECRET}"] = (status, "ACL not found")
     outcome = rostra("acl", "token", "read", "-accessor-id", SECRET)
     assert (outcome.code, "ACL not found" in outcome.err) == (exits.FAILED, True)
 
 
 def test_a_request_that_the_default_policy_allows_is_explained(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers[EXPLAIN] = {"Allowed": True, "Decisions": [BY_DEFAULT]}
+    agent.responses[EXPLAIN] = {"Allowed": True, "Decisions": [BY_DEFAULT]}
     outcome = rostra("acl", "explain", "GET", "/v1/operator/raft/configuration")
     assert sent(agent) == {"Token": "", "Method": "GET", "Path": "/v1/operator/raft/configuration"}
     assert outcome.code == exits.OK
     assert outcome.out.endswith("\noperator: needs read, has write\n   no rule is for it: the default policy decides\n")
-    assert json.loads(rostra("acl", "explain", "-format=json", "GET", "/v1/x").out) == agent.answers[EXPLAIN]
+    assert json.loads(rostra("acl", "explain", "-format=json", "GET", "/v1/x").out) == agent.responses[EXPLAIN]
 
 
 def test_the_token_to_explain_may_be_named_by_the_beginning_of_its_accessor_id(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers |= {EXPLAIN: {"Allowed": True}, "GET /v1/acl/tokens": [TOKEN, {**TOKEN, "AccessorID": "other"}]}
+    agent.responses |= {EXPLAIN: {"Allowed": True}, "GET /v1/acl/tokens": [TOKEN, {**TOKEN, "AccessorID": "other"}]}
     assert rostra("acl", "explain", "-token-of", "acce", "GET", "/v1/x").out == "Allowed: GET /v1/x\n\nIt needs no right.\n"
     assert sent(agent) == {"Token": ACCESSOR, "Method": "GET", "Path": "/v1/x"}
 
@@ -102,7 +102,7 @@ def test_what_explain_does_not_understand_is_refused_without_the_secret(rostra: 
 def test_rules_are_read_from_a_file_of_any_editor(rostra: Rostra, agent: FakeAgent, tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "rules.hcl"
     file.write_bytes('key "ü" {\r\n  policy = "read"\r\n}\r\n'.encode(encoding))
-    agent.answers["PUT /v1/acl/policy"] = {"ID": "1", "Name": "kv", "Description": ""}
+    agent.responses["PUT /v1/acl/policy"] = {"ID": "1", "Name": "kv", "Description": ""}
     assert rostra("acl", "policy", "create", "-name=kv", f"-rules=@{file}").code == exits.OK
     assert sent(agent) == {"Name": "kv", "Description": "", "Datacenters": None, "Rules": 'key "ü" {\n  policy = "read"\n}\n'}
 
@@ -115,7 +115,7 @@ def test_rules_that_are_no_text_are_refused_and_nothing_is_asked(rostra: Rostra,
 
 
 def test_a_token_that_loses_its_links_without_a_word_about_them_is_reported(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers |= {f"GET /v1/acl/token/{ACCESSOR}": TOKEN, f"PUT /v1/acl/token/{ACCESSOR}": TOKEN}
+    agent.responses |= {f"GET /v1/acl/token/{ACCESSOR}": TOKEN, f"PUT /v1/acl/token/{ACCESSOR}": TOKEN}
     outcome = rostra("acl", "token", "update", "-accessor-id", ACCESSOR, "-description=new")
     assert outcome.err == "The token has lost its policies: to keep them, give -merge-policies\n"
     assert "Create Time:      2026-12-18 00:05:00.5 +0100 +0100\n" in outcome.out
@@ -124,7 +124,7 @@ def test_a_token_that_loses_its_links_without_a_word_about_them_is_reported(rost
 
 
 def test_the_beginning_of_two_ids_is_refused(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["GET /v1/acl/tokens"] = [TOKEN, {**TOKEN, "AccessorID": "acce5500"}]
+    agent.responses["GET /v1/acl/tokens"] = [TOKEN, {**TOKEN, "AccessorID": "acce5500"}]
     outcome = rostra("acl", "token", "delete", "-id=acce")
     assert (outcome.code, outcome.err) == (exits.FAILED, "Error determining token ID: Partial token ID is not unique\n")
 
@@ -135,7 +135,7 @@ def test_a_login_writes_the_secret_for_its_owner_only_and_replaces_what_a_link_l
     (tmp_path / "job.jwt").write_bytes("ey.J.x\r\n".encode("utf-8-sig"))
     (tmp_path / "old").write_text("a longer secret than that of the new token")
     (tmp_path / "sink").symlink_to("old")
-    agent.answers["POST /v1/acl/login"] = TOKEN
+    agent.responses["POST /v1/acl/login"] = TOKEN
     words = ("login", "-method=ci", f"-bearer-token-file={tmp_path}/job.jwt", f"-token-sink-file={tmp_path}/sink", "-meta=job=7")
     assert rostra(*words) == rostra(*words)
     assert sent(agent) == {"AuthMethod": "ci", "BearerToken": "ey.J.x", "Meta": {"job": "7"}}
@@ -148,7 +148,7 @@ def test_a_login_sends_no_token_and_can_create_the_token_file(
     rostra: Rostra, agent: FakeAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "job.jwt").write_text("ey")
-    agent.answers["POST /v1/acl/login"] = TOKEN
+    agent.responses["POST /v1/acl/login"] = TOKEN
     monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", f"{tmp_path}/t")
     for flags in ((), (), (f"-token-file={tmp_path}/none",)):
         assert rostra("login", "-method=ci", f"-bearer-token-file={tmp_path}/job.jwt", f"-token-sink-file={tmp_path}/t", *flags).code == 0
@@ -161,7 +161,7 @@ def test_a_refused_login_leaves_the_file_alone_and_one_without_a_place_for_the_s
 ) -> None:
     (tmp_path / "job.jwt").write_text("ey")
     (tmp_path / "sink").write_text("old")
-    agent.answers["POST /v1/acl/login"] = (403, "Permission denied")
+    agent.responses["POST /v1/acl/login"] = (403, "Permission denied")
     words = ("login", "-method=ci", f"-bearer-token-file={tmp_path}/job.jwt")
     refused = rostra(*words, f"-token-sink-file={tmp_path}/sink")
     assert (refused.code, refused.err) == (exits.FAILED, "Error logging in: Unexpected response code: 403 (Permission denied)\n")
@@ -200,7 +200,7 @@ def test_an_empty_list_that_access_control_has_filtered_names_the_source_of_the_
     file.write_text("z")
     for name, value in variables.items():
         monkeypatch.setenv(name, value.format(file=file))
-    agent.answers["GET /v1/catalog/services"] = {}
+    agent.responses["GET /v1/catalog/services"] = {}
     words = ["catalog", "services", *(flag.format(file=file) for flag in flags)]
     plain = rostra(*words)
     agent.headers = FILTERED
@@ -210,7 +210,7 @@ def test_an_empty_list_that_access_control_has_filtered_names_the_source_of_the_
 
 
 def test_a_rule_without_effect_is_reported(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers["PUT /v1/acl/policy"] = {"ID": "1", "Name": "typo", "Description": "", "Rules": "servce {}"}
+    agent.responses["PUT /v1/acl/policy"] = {"ID": "1", "Name": "typo", "Description": "", "Rules": "servce {}"}
     agent.headers = {"X-Rostra-Warning": 'At 1:1: "servce" grants nothing'}
     outcome = rostra("acl", "policy", "create", "-name", "typo", "-rules", "servce {}")
     assert (outcome.code, outcome.err) == (exits.OK, 'Warning: At 1:1: "servce" grants nothing\n')
@@ -218,7 +218,7 @@ def test_a_rule_without_effect_is_reported(rostra: Rostra, agent: FakeAgent) -> 
 
 def test_keys_that_are_hidden_are_reported_and_a_list_that_is_not_empty_is_not(rostra: Rostra, agent: FakeAgent) -> None:
     agent.headers = FILTERED
-    agent.answers |= {"GET /v1/kv/app/": (404, ""), "GET /v1/catalog/datacenters": ["dc1"]}
+    agent.responses |= {"GET /v1/kv/app/": (404, ""), "GET /v1/catalog/datacenters": ["dc1"]}
     assert rostra("kv", "get", "-keys", "app/").err.startswith("Results may be hidden: ")
     assert rostra("catalog", "datacenters").err == ""
 
@@ -235,7 +235,7 @@ def test_keys_that_are_hidden_are_reported_and_a_list_that_is_not_empty_is_not(r
     ],
 )
 def test_a_command_warns_once_of_a_list_that_may_be_incomplete(rostra: Rostra, agent: FakeAgent, words: str, path: str, found) -> None:
-    agent.answers |= {f"GET /v1/{path}": found, "GET /v1/agent/self": {}}
+    agent.responses |= {f"GET /v1/{path}": found, "GET /v1/agent/self": {}}
     plain = rostra(*words.split())
     agent.headers = FILTERED
     filtered = rostra(*words.split())
@@ -244,7 +244,7 @@ def test_a_command_warns_once_of_a_list_that_may_be_incomplete(rostra: Rostra, a
 
 
 def test_what_is_appended_to_a_token_replaces_nothing(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers |= {f"GET /v1/acl/token/{ACCESSOR}": TOKEN, f"PUT /v1/acl/token/{ACCESSOR}": TOKEN}
+    agent.responses |= {f"GET /v1/acl/token/{ACCESSOR}": TOKEN, f"PUT /v1/acl/token/{ACCESSOR}": TOKEN}
     words = (
         "acl",
         "token",
@@ -266,17 +266,17 @@ def test_what_is_appended_to_a_token_replaces_nothing(rostra: Rostra, agent: Fak
 
 def test_permissions_can_come_from_a_template(rostra: Rostra, agent: FakeAgent) -> None:
     template = {"TemplateName": "builtin/service", "TemplateVariables": {"Name": "web"}}
-    agent.answers["PUT /v1/acl/role"] = {"ID": "1", "Name": "r", "Description": "", "TemplatedPolicies": [template]}
+    agent.responses["PUT /v1/acl/role"] = {"ID": "1", "Name": "r", "Description": "", "TemplatedPolicies": [template]}
     outcome = rostra("acl", "role", "create", "-name=r", "-templated-policy=builtin/service", "-var=name:web")
     assert sent(agent) == {"Name": "r", "Description": "", "TemplatedPolicies": [template]}
     assert outcome.out.endswith("Templated Policies:\n   builtin/service (Name: web, Datacenters: all)\n\n")
-    agent.answers["PUT /v1/acl/binding-rule"] = {"ID": "1", "BindVars": {"Name": "${value.name}"}}
+    agent.responses["PUT /v1/acl/binding-rule"] = {"ID": "1", "BindVars": {"Name": "${value.name}"}}
     words = ("acl", "binding-rule", "create", "-method=ci", "-bind-type=templated-policy", "-bind-name=builtin/service")
     assert rostra(*words, "-bind-vars=name=${value.name}").out.endswith("BindVars:     Name: ${value.name}\n\n")
 
 
 def test_templates_are_listed_shown_and_tried(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers |= {
+    agent.responses |= {
         "GET /v1/acl/templated-policies": {"builtin/service": {}, "builtin/dns": {}},
         "GET /v1/acl/templated-policy/name/builtin/dns": {"Template": '\nnode_prefix "" {\n\tpolicy = "read"\n}'},
         "POST /v1/acl/templated-policy/preview/builtin/service": {"ID": "", "Name": "p", "Description": "", "Rules": 'service "web" {}'},
@@ -289,7 +289,7 @@ def test_templates_are_listed_shown_and_tried(rostra: Rostra, agent: FakeAgent) 
 
 def test_names_that_are_in_the_body_of_a_request_are_explained(rostra: Rostra, agent: FakeAgent) -> None:
     hidden = {"Resource": "node", "Name": "a", "Access": "read", "Allowed": False, "Granted": "deny", "Prefix": True, "Hides": True}
-    agent.answers[EXPLAIN] = {"Allowed": True, "Decisions": [hidden]}
+    agent.responses[EXPLAIN] = {"Allowed": True, "Decisions": [hidden]}
     outcome = rostra("acl", "explain", "-name=service=web", "PUT", "/v1/catalog/register")
     assert sent(agent) == {"Token": "", "Method": "PUT", "Path": "/v1/catalog/register", "Names": {"service": "web"}}
     assert outcome.code == exits.OK
@@ -308,10 +308,10 @@ def test_every_client_command_takes_a_token() -> None:
 
 def test_an_expanded_token_shows_its_rules_and_an_old_agent_is_told(rostra: Rostra, agent: FakeAgent) -> None:
     path, policy = f"GET /v1/acl/token/{ACCESSOR}", {"ID": "1", "Name": "kv", "Description": "", "Rules": 'acl = "read"'}
-    agent.answers[path] = TOKEN
+    agent.responses[path] = TOKEN
     assert "too old" in rostra("acl", "token", "read", "-id", ACCESSOR, "-expanded").err
     settings = {"AgentACLDefaultPolicy": "deny", "AgentACLDownPolicy": "allow", "ResolvedByAgent": "s1"}
-    agent.answers[path] = {**TOKEN, **settings, "Name": "n1", "ExpandedPolicies": [policy], "ExpandedRoles": None}
+    agent.responses[path] = {**TOKEN, **settings, "Name": "n1", "ExpandedPolicies": [policy], "ExpandedRoles": None}
     out = rostra("acl", "token", "read", "-id", ACCESSOR, "-expanded").out
     assert out.startswith("Name:             n1\n")
     assert '   Rules:\n   acl = "read"\nAgent Configuration:\n   Server:           s1\n' in out
@@ -325,7 +325,7 @@ def test_an_expanded_token_shows_its_rules_and_an_old_agent_is_told(rostra: Rost
     ],
 )
 def test_templates_of_a_file_are_added_and_other_links_stay(rostra: Rostra, agent: FakeAgent, tmp_path: Path, text: str) -> None:
-    agent.answers |= {f"{method} /v1/acl/token/{ACCESSOR}": TOKEN for method in ("GET", "PUT")}
+    agent.responses |= {f"{method} /v1/acl/token/{ACCESSOR}": TOKEN for method in ("GET", "PUT")}
     (file := tmp_path / "templates").write_text(text)
     assert rostra("acl", "token", "update", "-id", ACCESSOR, "-name", "n1", "-append-templated-policy-file", str(file)).code == exits.OK
     templates = [{"TemplateName": "builtin/service", "TemplateVariables": {"Name": "web"}}, {"TemplateName": "builtin/dns"}]
@@ -340,7 +340,7 @@ def test_templates_of_a_file_are_added_and_other_links_stay(rostra: Rostra, agen
 )
 def test_an_updated_binding_rule_fits_its_type(rostra: Rostra, agent: FakeAgent, flag: str, bind_type: str, has_variables: bool) -> None:
     rule = {"ID": ACCESSOR, "AuthMethod": "m", "BindType": "templated-policy", "BindVars": {"Name": "web"}}
-    agent.answers |= {f"{method} /v1/acl/binding-rule/{ACCESSOR}": rule for method in ("GET", "PUT")}
+    agent.responses |= {f"{method} /v1/acl/binding-rule/{ACCESSOR}": rule for method in ("GET", "PUT")}
     assert rostra("acl", "binding-rule", "update", "-id", ACCESSOR, "-bind-name=x", flag).code == exits.OK
     sent = json.loads(agent.requests[-1].body)
     assert (sent.get("BindType"), "BindVars" in sent) == (bind_type, has_variables)
@@ -349,7 +349,7 @@ def test_an_updated_binding_rule_fits_its_type(rostra: Rostra, agent: FakeAgent,
 @pytest.mark.parametrize(("flag", "warns"), [("-selector=", True), ("-description=d", False)])
 def test_an_empty_selector_keeps_the_stored_one_with_a_warning(rostra: Rostra, agent: FakeAgent, flag: str, warns: bool) -> None:
     rule = {"ID": ACCESSOR, "Selector": "value.a==b"}
-    agent.answers |= {f"{method} /v1/acl/binding-rule/{ACCESSOR}": rule for method in ("GET", "PUT")}
+    agent.responses |= {f"{method} /v1/acl/binding-rule/{ACCESSOR}": rule for method in ("GET", "PUT")}
     assert ("-no-merge" in rostra("acl", "binding-rule", "update", "-id", ACCESSOR, flag).err) == warns
     assert json.loads(agent.requests[-1].body)["Selector"] == "value.a==b"
 
@@ -358,5 +358,5 @@ def test_an_empty_selector_keeps_the_stored_one_with_a_warning(rostra: Rostra, a
 def test_only_an_unrestricted_identity_is_shown_for_all_datacenters(
     rostra: Rostra, agent: FakeAgent, datacenters: list[str] | None, shown: str
 ) -> None:
-    agent.answers["GET /v1/acl/token/self"] = {**TOKEN, "ServiceIdentities": [{"ServiceName": "web", "Datacenters": datacenters}]}
+    agent.responses["GET /v1/acl/token/self"] = {**TOKEN, "ServiceIdentities": [{"ServiceName": "web", "Datacenters": datacenters}]}
     assert f"web (Datacenters: {shown})" in rostra("acl", "token", "read", "-self").out

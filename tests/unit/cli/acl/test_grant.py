@@ -32,13 +32,13 @@ def test_bad_input_sends_nothing(rostra: Rostra, agent: FakeAgent, arguments: tu
 
 def test_without_https_it_says_what_to_start(rostra: Rostra, agent: FakeAgent, tmp_path: Path) -> None:
     configuration = {"HTTPSAddrs": ["tcp://127.0.0.1:8501", "unix:///a"], "AdvertiseAddrLAN": "127.0.0.2"}
-    agent.answers = {"GET /v1/agent/self": {"Config": {"Datacenter": "dc1"}, "DebugConfig": configuration}, "GET /v1/agent/members": []}
+    agent.responses = {"GET /v1/agent/self": {"Config": {"Datacenter": "dc1"}, "DebugConfig": configuration}, "GET /v1/agent/members": []}
     assert "-https-bind 0.0.0.0 -https-port 8501" in rostra("grant", "alice").err
     assert ({each.method for each in agent.requests}, list(tmp_path.iterdir())) == ({"GET"}, [])
 
 
 def test_the_token_is_deleted_if_its_file_cannot_be_written(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers = {"PUT /v1/acl/token": {"AccessorID": "a", "SecretID": "s"}, "DELETE /v1/acl/token/a": True}
+    agent.responses = {"PUT /v1/acl/token": {"AccessorID": "a", "SecretID": "s"}, "DELETE /v1/acl/token/a": True}
     assert "Error writing" in rostra("grant", "alice", "-admin", LOCAL, "-file=no/such").err
     assert [each.method for each in agent.requests] == ["PUT", "DELETE"]
 
@@ -46,7 +46,7 @@ def test_the_token_is_deleted_if_its_file_cannot_be_written(rostra: Rostra, agen
 def test_commands_without_a_token_say_what_to_do(rostra: Rostra, agent: FakeAgent) -> None:
     verdict = {"subject": "disk", "state": "unknown", "text": "Hidden.", "advice": ""}
     status = {"node": "n", "datacenter": "dc1", "state": "unknown", "verdicts": [verdict], "services": [], "hidden": ["agent"]}
-    agent.answers = {"GET /v1/console/status": status, "GET /v1/agent/members": [], "PUT /v1/agent/leave": (403, "Permission denied")}
+    agent.responses = {"GET /v1/console/status": status, "GET /v1/agent/members": [], "PUT /v1/agent/leave": (403, "Permission denied")}
     for command, words in (("status", "rostra grant"), ("members", "rostra grant"), ("leave", "SIGTERM")):
         assert words in rostra(command).err
         assert words not in rostra(command, "-token=t").err
@@ -90,7 +90,7 @@ def test_a_dry_run_prints_valid_rules_for_each_listed_program(rostra: Rostra, ag
 
 
 def test_the_guide_shows_the_settings_that_are_printed(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.answers = {
+    agent.responses = {
         "GET /v1/acl/policies": [],
         "PUT /v1/acl/policy": {"ID": "p"},
         "PUT /v1/acl/token": {"AccessorID": "a", "SecretID": "s"},

@@ -37,7 +37,7 @@ def reason(word: str, detail: str = "", *, answered: bool = False) -> dict[str, 
 
 
 def show(agent: FakeAgent, *rows: dict[str, Any]) -> None:
-    agent.answers[PATH] = {"index": 7, "now_ms": NOW, "rows": list(rows), "next": "", "dns_name": "web.service.consul", "dns_ttl_s": 0}
+    agent.responses[PATH] = {"index": 7, "now_ms": NOW, "rows": list(rows), "next": "", "dns_name": "web.service.consul", "dns_ttl_s": 0}
 
 
 def cells(line: str) -> list[str]:
@@ -93,7 +93,7 @@ def test_an_instance_that_dns_does_not_explain_is_counted_as_unknown(rostra: Ros
 
 def test_it_says_what_limits_the_answer(rostra: Rostra, agent: FakeAgent) -> None:
     show(agent, row("a", IN_DNS))
-    agent.answers[PATH] |= {"hidden": ["node"], "known_leader": False}
+    agent.responses[PATH] |= {"hidden": ["node"], "known_leader": False}
     outcome = rostra("explain", "web")
     assert outcome.out == "web: 1 of 1 visible instance is in DNS (web.service.consul)\n"
     assert outcome.err.splitlines() == [
@@ -101,7 +101,7 @@ def test_it_says_what_limits_the_answer(rostra: Rostra, agent: FakeAgent) -> Non
         "Results may be old: the server that answered knows no leader.",
     ]
     assert json.loads(rostra("explain", "-format=json", "web").out)["hidden"] == ["node"]
-    agent.answers[PATH]["rows"] = []
+    agent.responses[PATH]["rows"] = []
     outcome = rostra("explain", "web")
     assert (outcome.code, outcome.err.splitlines()[-1]) == (exits.FAILED, 'No instance of "web" is visible')
 
@@ -139,15 +139,15 @@ def test_as_json_it_is_what_the_api_says(rostra: Rostra, agent: FakeAgent) -> No
 def test_many_instances_come_in_parts(rostra: Rostra, agent: FakeAgent) -> None:
     show(agent)
     parts = {"": ([row("a", IN_DNS), row("b", IN_DNS)], "2"), "2": ([row("b", IN_DNS), row("c", IN_DNS)], "")}
-    part = dict(agent.answers[PATH])
-    agent.answers[PATH] = lambda query: part | dict(zip(("rows", "next"), parts[query.get("after", [""])[0]], strict=True))
+    part = dict(agent.responses[PATH])
+    agent.responses[PATH] = lambda query: part | dict(zip(("rows", "next"), parts[query.get("after", [""])[0]], strict=True))
     assert rostra("explain", "-datacenter=dc2", "web").out == "web: 3 of 3 instances are in DNS (web.service.consul)\n"
     assert [request.query["dc"] for request in agent.requests] == [["dc2"], ["dc2"]]
 
 
 def test_an_unknown_service_names_similar_ones(rostra: Rostra, agent: FakeAgent) -> None:
     show(agent)
-    agent.answers["GET /v1/catalog/services"] = {"Web-api": [], "db": [], "web": [], "the-web-api-of-old": []}
+    agent.responses["GET /v1/catalog/services"] = {"Web-api": [], "db": [], "web": [], "the-web-api-of-old": []}
     outcome = rostra("explain", "WEB-ap")
     assert (outcome.code, outcome.err) == (exits.FAILED, 'There is no service "WEB-ap"; similar: Web-api, web, the-web-api-of-old\n')
     assert "rostra catalog services lists them" in rostra("explain", "nothing").err
@@ -159,9 +159,9 @@ def test_an_explanation_that_takes_longer_is_asked_for_again(rostra: Rostra, age
     outcome = rostra("explain", "web")
     assert (outcome.code, outcome.out, len(agent.requests)) == (exits.FAILED, "", explain.TRIES)
     assert "try again" in outcome.err
-    answer = dict(agent.answers[PATH])
+    response = dict(agent.responses[PATH])
     tries = iter([[row("a", None)], [row("a", IN_DNS)]])
-    agent.answers[PATH] = lambda query: answer | {"rows": next(tries)}
+    agent.responses[PATH] = lambda query: response | {"rows": next(tries)}
     assert rostra("explain", "web").code == exits.OK
 
 
@@ -180,7 +180,7 @@ def test_text_of_users_cannot_command_the_terminal(agent: FakeAgent, term: str, 
     shown = on_terminal(agent, term, "explain", *arguments, "web")
     assert "]0;x" in shown
     assert not {character for character in shown if not character.isprintable()} - {"\r", "\n"}
-    agent.answers["GET /v1/catalog/services"] = {f"web{evil}": []}
+    agent.responses["GET /v1/catalog/services"] = {f"web{evil}": []}
     show(agent)
     assert "similar: web\\x1b" in on_terminal(agent, term, "explain", "web")
 
@@ -214,7 +214,7 @@ def test_a_check_that_no_agent_runs_is_shown_although_it_passes(rostra: Rostra, 
 def test_refused_entries_follow_the_instances(rostra: Rostra, agent: FakeAgent) -> None:
     show(agent, row("a", IN_DNS))
     entry = {"ServiceID": "b", "ServiceName": "web", "CheckID": "c", "Source": "container b", "Reason": "no right", "Advice": "Grant it."}
-    agent.answers["GET /v1/agent/refused"] = [entry] * 12
+    agent.responses["GET /v1/agent/refused"] = [entry] * 12
     outcome = rostra("explain", "web")
     line = 'This agent could not register check "c" of instance "b", from container b: no right'
     assert (outcome.code, outcome.out.splitlines()[2:]) == (exits.OK, [*[line] * 10, "-format=json lists 2 more.", "Grant it."])
@@ -224,12 +224,12 @@ def test_refused_entries_follow_the_instances(rostra: Rostra, agent: FakeAgent) 
 
 def test_a_replica_has_no_refused_entries_to_warn_about(rostra: Rostra, agent: FakeAgent) -> None:
     show(agent, row("a", IN_DNS))
-    agent.answers["GET /v1/agent/refused"] = (501, "this gateway is a replica")
+    agent.responses["GET /v1/agent/refused"] = (501, "this gateway is a replica")
     assert rostra("explain", "web").err == ""
 
 
 def test_an_agent_that_cannot_list_its_refused_entries_says_so(rostra: Rostra, agent: FakeAgent) -> None:
     show(agent, row("a", IN_DNS))
-    agent.answers["GET /v1/agent/refused"] = (500, "the role local is down")
+    agent.responses["GET /v1/agent/refused"] = (500, "the role local is down")
     outcome = rostra("explain", "web")
     assert (outcome.code, outcome.err.startswith("It is unknown whether the agent has instances")) == (exits.OK, True)

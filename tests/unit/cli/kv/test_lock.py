@@ -24,7 +24,7 @@ from ..conftest import Rostra, Server
 
 
 class Agent:
-    """Has one lock and gives it to everybody. ``renewals`` are the statuses of the answers to them once the lock is watched; after the
+    """Has one lock and gives it to everybody. ``renewals`` are the statuses of the responses to them once the lock is watched; after the
     last, none is answered."""
 
     def __init__(self) -> None:

@@ -16,7 +16,7 @@ import pytest
 
 from rostra.cli import exits
 from rostra.cli.commands import lock
-from rostra.cli.http_api import TIMEOUT_S, Answer, Api, Refused
+from rostra.cli.http_api import TIMEOUT_S, Api, ApiResponse, Refused
 from rostra.cli.kv import lock_recipe
 from rostra.cli.kv.lock_recipe import Mutex, Semaphore
 from rostra.cli.processes.child import GRACE_S
@@ -91,15 +91,15 @@ class Machine:
             except (Exception, asyncio.CancelledError) as error:
                 wait[1].put(error)
 
-    async def _ask(self, method, path, doing, query=None, body=None, *, accepted=(200,), timeout_s=TIMEOUT_S, hints=True) -> Answer:
+    async def _ask(self, method, path, doing, query=None, body=None, *, accepted=(200,), timeout_s=TIMEOUT_S, hints=True) -> ApiResponse:
         try:
             async with asyncio.timeout(timeout_s):
-                answer = await self.agent.ask(method, f"{path}?{urlencode(query or {})}", body or b"")
+                response = await self.agent.ask(method, f"{path}?{urlencode(query or {})}", body or b"")
         except OSError:
             raise Unavailable(doing) from None
-        if answer.status not in accepted:
-            raise Refused(doing, answer.status, "")
-        return Answer(answer.status, answer.headers, answer.body)
+        if response.status not in accepted:
+            raise Refused(doing, response.status, "")
+        return ApiResponse(response.status, response.headers, response.body)
 
     def _child(self, *_: object, **__: object) -> Program:
         return Program(self, self._loop, self._work_s)

@@ -44,8 +44,8 @@ def wait(agent, rostra, monkeypatch):
     monkeypatch.setattr(restart_wait, "time", clock)
 
     def run(at, *flags, ready_at=0):
-        agent.answers["GET /v1/console/cluster"] = lambda _: at(clock.now)
-        agent.answers["GET /v1/console/status"] = lambda _: {
+        agent.responses["GET /v1/console/cluster"] = lambda _: at(clock.now)
+        agent.responses["GET /v1/console/status"] = lambda _: {
             "node": "s3",
             "services": [{"roles": ["catalog"], "state": "running" if clock.now >= ready_at else "waiting"}],
         }
@@ -77,7 +77,7 @@ def test_the_asked_node_must_be_ready_itself(wait):
 
 
 @pytest.mark.parametrize(
-    ("answer", "code", "after_s", "text"),
+    ("response", "code", "after_s", "text"),
     [
         (NO_LEADER, 2, 60, "Do not restart the next server. No leader answers."),
         (cluster(2, expected=2, tolerance=0), 2, STEADY_S, "a cluster of 2 tolerates no failure"),
@@ -87,8 +87,8 @@ def test_the_asked_node_must_be_ready_itself(wait):
         (b"<html>", 1, STEADY_S, "not that of an agent"),
     ],
 )
-def test_it_fails_with_the_reason(wait, answer, code, after_s, text):
-    outcome, took_s = wait(lambda _: answer)
+def test_it_fails_with_the_reason(wait, response, code, after_s, text):
+    outcome, took_s = wait(lambda _: response)
     assert (outcome.code, outcome.out, took_s) == (code, "", after_s)
     assert text in outcome.err.splitlines()[-1]
 

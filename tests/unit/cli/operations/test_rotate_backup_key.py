@@ -30,15 +30,15 @@ def test_the_file_keeps_its_keys(tmp_path, capsys, encoding):
 
 
 @pytest.mark.parametrize(
-    ("text", "answer", "error"),
+    ("text", "response", "error"),
     [("{}", status(), BadRequest), (OLD_KEY, status(OwnKey="off"), Conflict), (OLD_KEY, {}, Conflict)],
     ids=["no keys", "a setting", "a leader of 0.4"],
 )
-def test_a_refusal_leaves_the_file_alone(tmp_path, text, answer, error):
+def test_a_refusal_leaves_the_file_alone(tmp_path, text, response, error):
     file = tmp_path / "backup.key"
     file.write_text(text)
     with pytest.raises(error):
-        rotate_backup_key.change(Agent(answer), file)
+        rotate_backup_key.change(Agent(response), file)
     assert file.read_text() == text
 
 

@@ -27,10 +27,10 @@ class Cluster:
         self.file = file
         self._agent = agent
         file.write_text("export CONSUL_HTTP_TOKEN=old\nexport CONSUL_HTTP_ADDR=there\n")
-        agent.answers["GET /v1/acl/token/self"] = self._guarded(lambda secret: self.tokens[secret])
-        agent.answers["GET /v1/acl/tokens"] = self._guarded(lambda _: list(self.tokens.values()))
-        agent.answers["PUT /v1/acl/token"] = self._guarded(self._create)
-        agent.answers["DELETE /v1/acl/token/a-old"] = self._guarded(lambda _: bool(self.tokens.pop("old")))
+        agent.responses["GET /v1/acl/token/self"] = self._guarded(lambda secret: self.tokens[secret])
+        agent.responses["GET /v1/acl/tokens"] = self._guarded(lambda _: list(self.tokens.values()))
+        agent.responses["PUT /v1/acl/token"] = self._guarded(self._create)
+        agent.responses["DELETE /v1/acl/token/a-old"] = self._guarded(lambda _: bool(self.tokens.pop("old")))
 
     @property
     def in_file(self) -> str:

@@ -35,7 +35,7 @@ def file(tmp_path: Path) -> Path:
 
 
 def test_save_writes_what_it_has_verified(agent: FakeAgent, rostra: Rostra, tmp_path: Path) -> None:
-    agent.answers["GET /v1/snapshot"] = snapshot()
+    agent.responses["GET /v1/snapshot"] = snapshot()
     outcome = rostra("snapshot", "save", "-stale", str(tmp_path / "a.snap"))
     assert (outcome.code, outcome.out) == (0, "Saved and verified snapshot to index 12\n")
     assert (tmp_path / "a.snap").read_bytes() == snapshot()
@@ -46,11 +46,11 @@ def test_save_writes_what_it_has_verified(agent: FakeAgent, rostra: Rostra, tmp_
 def test_a_sealed_file_is_not_saved_if_the_given_key_does_not_open_it(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
     key_file = file.with_name("key")
     recipient = rostra("snapshot", "keygen", str(key_file)).out.strip()
-    for answer, problem in (
+    for response, problem in (
         (b"".join(seal([snapshot()], new_key()[1])), "sealed to another key"),
         (b"".join(seal([snapshot()], recipient))[:-1], "Error verifying snapshot"),
     ):
-        agent.answers["GET /v1/snapshot"] = answer
+        agent.responses["GET /v1/snapshot"] = response
         outcome = rostra("snapshot", "save", f"-key-file={key_file}", str(file))
         assert (outcome.code, problem in outcome.err) == (1, True)
         assert file.read_bytes() == snapshot()
@@ -62,9 +62,9 @@ def test_list_tells_an_empty_place_from_a_missing_one(rostra: Rostra, tmp_path: 
     assert (outcome.code, "no such file or directory" in outcome.err) == (1, True)
 
 
-@pytest.mark.parametrize("answer", [snapshot()[:-5], b"", (500, "No cluster leader")])
-def test_save_leaves_nothing_of_what_is_not_whole(agent: FakeAgent, rostra: Rostra, tmp_path: Path, answer: object) -> None:
-    agent.answers["GET /v1/snapshot"] = answer
+@pytest.mark.parametrize("response", [snapshot()[:-5], b"", (500, "No cluster leader")])
+def test_save_leaves_nothing_of_what_is_not_whole(agent: FakeAgent, rostra: Rostra, tmp_path: Path, response: object) -> None:
+    agent.responses["GET /v1/snapshot"] = response
     kept = tmp_path / "a.snap"
     kept.write_bytes(b"the one before")
     outcome = rostra("snapshot", "save", str(kept))
@@ -75,24 +75,24 @@ def test_save_leaves_nothing_of_what_is_not_whole(agent: FakeAgent, rostra: Rost
 
 
 def test_restore_sends_the_file(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
-    agent.answers["PUT /v1/snapshot"] = b""
+    agent.responses["PUT /v1/snapshot"] = b""
     outcome = rostra("snapshot", "restore", str(file))
     assert (outcome.code, outcome.out) == (0, "Restored snapshot\n")
     assert agent.requests[0].body == snapshot()
 
 
 def test_a_refused_restore_says_why(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
-    agent.answers["PUT /v1/snapshot"] = (400, "the snapshot is damaged")
+    agent.responses["PUT /v1/snapshot"] = (400, "the snapshot is damaged")
     outcome = rostra("snapshot", "restore", str(file))
     assert (outcome.code, outcome.err) == (1, "Error restoring snapshot: Unexpected response code: 400 (the snapshot is damaged)\n")
     assert rostra("snapshot", "restore", str(file.parent)).err.endswith(f"; read from {file}\n")
-    agent.answers["PUT /v1/snapshot"] = (403, "Permission denied")
+    agent.responses["PUT /v1/snapshot"] = (403, "Permission denied")
     assert str(file) not in rostra("snapshot", "restore", str(file)).err
 
 
 @pytest.mark.parametrize("length", [40, -1])
 def test_restore_names_a_file_whose_seal_is_cut_off(agent: FakeAgent, rostra: Rostra, file: Path, length: int) -> None:
-    agent.answers["PUT /v1/snapshot"] = b""
+    agent.responses["PUT /v1/snapshot"] = b""
     key_file = file.with_name("key")
     recipient = rostra("snapshot", "keygen", str(key_file)).out.strip()
     file.write_bytes(b"".join(seal([snapshot()], recipient))[:length])
@@ -143,7 +143,7 @@ def test_inspect_reads_a_pipe(rostra: Rostra, file: Path, monkeypatch: pytest.Mo
 def test_restore_names_what_was_skipped_and_fails_without_a_result(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
     def restore(*lines: object) -> tuple[int, str]:
         progress = {"Progress": {"DoneBytes": 0, "TotalBytes": 9}}
-        agent.answers["PUT /v1/snapshot"] = "".join(f"{json.dumps(line)}\n" for line in (progress, *lines)).encode()
+        agent.responses["PUT /v1/snapshot"] = "".join(f"{json.dumps(line)}\n" for line in (progress, *lines)).encode()
         outcome = rostra("snapshot", "restore", str(file))
         return outcome.code, outcome.err
 
@@ -154,9 +154,9 @@ def test_restore_names_what_was_skipped_and_fails_without_a_result(agent: FakeAg
 
 
 def test_save_appends_facts_about_the_agent_to_the_name(agent: FakeAgent, rostra: Rostra, tmp_path: Path) -> None:
-    agent.answers["GET /v1/snapshot"] = snapshot()
+    agent.responses["GET /v1/snapshot"] = snapshot()
     config = {"Version": "1.22.0", "RostraVersion": "0.4.0", "Datacenter": "dc1", "NodeName": "../n"}
-    agent.answers["GET /v1/agent/self"] = {"Config": config, "Stats": {"consul": {"leader": "true"}}}
+    agent.responses["GET /v1/agent/self"] = {"Config": config, "Stats": {"consul": {"leader": "true"}}}
     assert rostra("snapshot", "save", "-append-filename=status,node,dc,version", str(tmp_path / "a.snap")).code == 0
     assert '"time", which is none of' in rostra("snapshot", "save", "-append-filename=time", str(tmp_path / "a.snap")).err
     assert [path.name for path in tmp_path.iterdir()] == ["a-1.22.0+rostra.0.4.0-dc1-.._n-leader.snap"]
@@ -182,10 +182,10 @@ def test_a_file_must_be_named(rostra: Rostra, command: str) -> None:
 
 def test_restore_passes_the_names_on_and_fails_if_an_older_agent_ignores_them(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
     command = ("snapshot", "restore", "-revive-policy=a", "-revive-policy=b", "-revive-binding-rule=c", str(file))
-    agent.answers["PUT /v1/snapshot"] = b'{"Restored": {"Index": 3, "Revived": ["policy a"]}}\n'
+    agent.responses["PUT /v1/snapshot"] = b'{"Restored": {"Index": 3, "Revived": ["policy a"]}}\n'
     assert rostra(*command).out == "Revived policy a\nRestored snapshot\n"
     assert agent.requests[0].query == {"progress": [""], "revive-policy": ["a", "b"], "revive-binding-rule": ["c"]}
-    agent.answers["PUT /v1/snapshot"] = b'{"Restored": {"Index": 3}}\n'
+    agent.responses["PUT /v1/snapshot"] = b'{"Restored": {"Index": 3}}\n'
     outcome = rostra(*command)
     assert (outcome.code, "the agent has ignored -revive-" in outcome.err) == (1, True)
 
@@ -206,7 +206,7 @@ def test_inspect_prints_the_rules_and_no_secret(rostra: Rostra, file: Path) -> N
 
 
 def test_save_writes_through_a_link_and_into_a_pipe(agent: FakeAgent, rostra: Rostra, file: Path, tmp_path: Path) -> None:
-    agent.answers["GET /v1/snapshot"] = snapshot()
+    agent.responses["GET /v1/snapshot"] = snapshot()
     file.write_bytes(b"before")
     os.mkfifo(pipe := tmp_path / "pipe")
     with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
@@ -220,7 +220,7 @@ def test_save_writes_through_a_link_and_into_a_pipe(agent: FakeAgent, rostra: Ro
 def test_save_puts_nothing_but_the_backup_on_standard_output(
     agent: FakeAgent, rostra: Rostra, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    agent.answers["GET /v1/snapshot"] = snapshot()
+    agent.responses["GET /v1/snapshot"] = snapshot()
     monkeypatch.chdir(tmp_path)
     Path("link").symlink_to("output")
     with open("output", "w") as output, monkeypatch.context() as patch:

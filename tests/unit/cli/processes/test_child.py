@@ -83,9 +83,9 @@ def lose(agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
         return [record]
 
     writes = ("PUT /v1/kv/l/.lock", "DELETE /v1/kv/l/.lock", "PUT /v1/session/renew/mine", "PUT /v1/session/destroy/mine")
-    agent.answers.update(dict.fromkeys(writes, True))
-    agent.answers.update({"GET /v1/agent/self": {}, "GET /v1/catalog/services": {}, "PUT /v1/session/create": {"ID": "mine"}})
-    agent.answers["GET /v1/kv/l/.lock"] = read
+    agent.responses.update(dict.fromkeys(writes, True))
+    agent.responses.update({"GET /v1/agent/self": {}, "GET /v1/catalog/services": {}, "PUT /v1/session/create": {"ID": "mine"}})
+    agent.responses["GET /v1/kv/l/.lock"] = read
     monkeypatch.setenv("CONSUL_HTTP_ADDR", agent.address)
     monkeypatch.setenv("SHELL", "/bin/sh")
     yield is_lost.set

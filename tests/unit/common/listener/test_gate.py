@@ -83,7 +83,7 @@ class World:
 
 
 async def outcome(channel: aio.Channel, path: str) -> str:
-    """The first answer, or the name of the status. On the wire, all kinds of methods are streams."""
+    """The first response, or the name of the status. On the wire, all kinds of methods are streams."""
     try:
         return str((await channel.unary_stream(path, *READ_WRITE[::-1])(BytesValue(value=b"echo")).read()).value.decode())
     except aio.AioRpcError as error:

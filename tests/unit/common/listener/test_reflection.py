@@ -31,9 +31,9 @@ async def ask(service: str = V1, **question: Any) -> Any:
         yield handler.request_deserializer(request.SerializeToString())
 
     (sent,) = [handler.response_serializer(each) async for each in handler.stream_stream(requests(), None)]
-    answer = reflection_pb2.ServerReflectionResponse.FromString(sent)
-    assert answer.original_request == (request if request.ByteSize() <= 16 * 1024 else type(request)())  # a long one is not repeated
-    return answer
+    response = reflection_pb2.ServerReflectionResponse.FromString(sent)
+    assert response.original_request == (request if request.ByteSize() <= 16 * 1024 else type(request)())  # a long one is not repeated
+    return response
 
 
 async def files(**question: Any) -> list[FileDescriptorProto]:
@@ -93,8 +93,8 @@ async def test_error_details_are_described_under_their_standard_names(name: str,
 
 
 async def test_a_type_has_no_extensions() -> None:
-    answer = (await ask(all_extension_numbers_of_type="rostra.v1.Node")).all_extension_numbers_response
-    assert (answer.base_type_name, answer.extension_number) == ("rostra.v1.Node", [])
+    response = (await ask(all_extension_numbers_of_type="rostra.v1.Node")).all_extension_numbers_response
+    assert (response.base_type_name, response.extension_number) == ("rostra.v1.Node", [])
 
 
 @pytest.mark.parametrize(

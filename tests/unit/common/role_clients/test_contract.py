@@ -31,7 +31,7 @@ from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, prepare_write
 from rostra.common.role_clients.consensus import Entries, Proposal
 from rostra.common.role_clients.gossip import Members
-from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, SnapshotPart, Subscribe
+from rostra.common.role_clients.messages import BarrierRequest, BarrierResponse, SnapshotPart, Subscribe
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import BadRequest, NotFound, PermissionDenied
 from rostra.gossip.feed import Feed
@@ -90,10 +90,10 @@ async def test_consensus_commits_what_is_proposed_and_hands_it_to_whoever_attach
     assert [(result.sequence, result.error) for result in results] == [(7, None), (8, None)]
     async with world.consensus.read_index() as reads:
         await reads.send(3, Consistency.CONSISTENT, LIMIT_S)
-        answer = await reads.receive()
-    assert answer.index >= results[-1].index
+        response = await reads.receive()
+    assert response.index >= results[-1].index
     at_once = world.consensus.read_index_at_once(Consistency.CONSISTENT)
-    assert at_once >= answer.index if isinstance(world.channel, InProcessChannel) else at_once == 0
+    assert at_once >= response.index if isinstance(world.channel, InProcessChannel) else at_once == 0
     seen = 0
     async with world.consensus.attach(command_level=COMMAND_LEVEL) as attachment:
         while seen < results[-1].index:
@@ -165,7 +165,7 @@ async def test_the_catalog_streams_topics_writes_and_barriers(world: World) -> N
             if isinstance(part := await watch.receive(), SnapshotPart):
                 names.setdefault(part.subscription, []).extend(entry.key for entry in part.entries)
         await watch.send(BarrierRequest(9, Consistency.DEFAULT, LIMIT_S))
-        while not isinstance(event := await watch.receive(), BarrierAnswer):
+        while not isinstance(event := await watch.receive(), BarrierResponse):
             pass
     assert event.index >= result.index
     assert names == {1: ["db1", "n1"], 2: ["db1\0web"]}
@@ -217,8 +217,8 @@ async def test_the_agent_describes_itself_and_leaves_when_asked(world: World) ->
 async def test_dns_answers_over_grpc(world: World) -> None:
     await until(lambda: world.dns_role.ready)
     question = dns.message.make_query("n1.node.consul.", "A")
-    answer = dns.message.from_wire(await world.dns.query(question.to_wire()))
-    assert [str(record) for rrset in answer.answer for record in rrset] == ["127.0.0.1"]
+    response = dns.message.from_wire(await world.dns.query(question.to_wire()))
+    assert [str(record) for rrset in response.answer for record in rrset] == ["127.0.0.1"]
     with pytest.raises(BadRequest):
         await world.dns.query(b"no")
 

@@ -21,11 +21,11 @@ from tests.support.waiting import until
 
 
 class Local(agent_pb2_grpc.AgentServiceServicer):
-    """Notes each call that it begins, and answers while ``answers`` is set."""
+    """Notes each call that it begins, and answers while ``responses`` is set."""
 
     def __init__(self, address: str) -> None:
         self.begun: list[str] = []
-        self.answers = asyncio.Event()
+        self.responses = asyncio.Event()
         self._address = address
 
     async def start(self) -> None:
@@ -36,12 +36,12 @@ class Local(agent_pb2_grpc.AgentServiceServicer):
 
     async def DeregisterService(self, request: Any, context: Any) -> Any:  # noqa: N802
         self.begun.append(request.service_id)
-        await self.answers.wait()
+        await self.responses.wait()
         return agent_pb2.DeregisterServiceResponse()
 
     async def GetHost(self, request: Any, context: Any) -> Any:  # noqa: N802
         self.begun.append("read")
-        await self.answers.wait()
+        await self.responses.wait()
         return agent_pb2.GetHostResponse(facts_json="{}")
 
 
@@ -62,7 +62,7 @@ async def client(local: Local) -> AsyncIterator[AgentClient]:
 @pytest.mark.ci
 async def test_each_write_is_done_once_while_the_listener_closes_and_opens(local: Local, client: AgentClient, monkeypatch) -> None:
     monkeypatch.setattr(grpc_listener, "STOP_GRACE_S", 600.0)  # so that the calls in transit can end on a slow machine too
-    local.answers.set()
+    local.responses.set()
     acknowledged: list[str] = []
     is_over = False
 
@@ -92,7 +92,7 @@ async def test_a_lost_read_is_sent_again_and_a_lost_write_is_not(
     await local.listener.stop()
     with pytest.raises(UnknownOutcome, match="may or may not have been applied"):
         await write
-    local.answers.set()
+    local.responses.set()
     await local.start()
     assert await read == "{}"
     assert sorted(local.begun) == ["read", "read", "write"]

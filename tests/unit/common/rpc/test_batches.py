@@ -27,7 +27,7 @@ from rostra.common.rpc.caller import CLIENT, TOKEN, acting_for, client_addresses
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.status import NO_ANSWER
+from rostra.common.rpc.status import NO_RESPONSE
 from rostra.errors import Busy, NotConnected, NotFound, NotLeader, RostraError, Timeout, Unavailable
 from rostra.v1 import batch_pb2, batch_pb2_grpc, keys_pb2, keys_pb2_grpc, sessions_pb2, sessions_pb2_grpc
 from tests.support.virtual_time import in_virtual_time
@@ -167,7 +167,7 @@ async def test_a_slow_call_holds_up_no_other_and_ends_with_its_caller(world: Wor
 async def test_both_sides_keep_the_deadline(world: World) -> None:
     with pytest.raises(Timeout) as raised:
         await world.sessions.renew("slow", timeout_s=0.001)
-    assert str(raised.value) == NO_ANSWER
+    assert str(raised.value) == NO_RESPONSE
     ((result,),) = await world.carry(batch_pb2.CarryRequest(calls=[renewal(1, "slow", timeout_ms=1)]))
     assert result.code == grpc.StatusCode.DEADLINE_EXCEEDED.value[0]
 
@@ -349,5 +349,5 @@ async def test_a_backlog_is_batched(rate):
         await asyncio.sleep(number / rate)
         return await stream.call(RENEW, b"", 4.0)
 
-    _, *answers = await asyncio.gather(stream.run(), *map(call, range(10 * rate)))
-    assert set(answers) == {b"ok"}
+    _, *responses = await asyncio.gather(stream.run(), *map(call, range(10 * rate)))
+    assert set(responses) == {b"ok"}

@@ -23,7 +23,7 @@ from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.channels import connect, connect_outside
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES, STREAM_LIMIT, InProcessChannel
+from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES, STREAM_LIMIT, InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
 from rostra.config.settings import Tls
 from rostra.errors import BadRequest, NotLeader, RostraError, Unavailable
@@ -65,9 +65,9 @@ class Echo(dns_pb2_grpc.DnsServiceServicer):
                 async with asyncio.timeout(LIMIT_S):
                     await asyncio.Event().wait()
             case b"grow":
-                return dns_pb2.QueryResponse(message=b"x" * MAX_ANSWER_BYTES)
+                return dns_pb2.QueryResponse(message=b"x" * MAX_RESPONSE_BYTES)
             case b"grow less":
-                return dns_pb2.QueryResponse(message=b"x" * (MAX_ANSWER_BYTES - 64))
+                return dns_pb2.QueryResponse(message=b"x" * (MAX_RESPONSE_BYTES - 64))
         return dns_pb2.QueryResponse(message=request.message)
 
 
@@ -259,10 +259,10 @@ async def test_within_the_process_a_method_that_does_not_wait_answers_within_the
     assert query.at_once(dns_pb2.QueryRequest(message=b"hello")).message == b"hello"
     assert query.at_once(dns_pb2.QueryRequest(message=b"bad")) is None
     assert query.at_once(dns_pb2.QueryRequest(message=b"hang")) is None, "it would wait"
-    loop, answers = asyncio.get_running_loop(), []
-    loop.call_soon(lambda: answers.append(query.at_once(dns_pb2.QueryRequest(message=b"hang at most"))))
+    loop, responses = asyncio.get_running_loop(), []
+    loop.call_soon(lambda: responses.append(query.at_once(dns_pb2.QueryRequest(message=b"hang at most"))))
     await asyncio.sleep(0)
-    assert answers == [None], "also outside of a task, where a timeout is not possible"
+    assert responses == [None], "also outside of a task, where a timeout is not possible"
     assert echo.hanging.is_set()
     assert not [task for task in asyncio.all_tasks() if task is not asyncio.current_task()], "and is not left behind"
 
@@ -289,7 +289,7 @@ async def test_a_decorated_method_answers_within_the_call_too() -> None:
 
 @pytest.mark.ci
 async def test_a_request_over_a_mebibyte_and_an_answer_over_four_are_refused(world: World) -> None:
-    assert len((await world.dns.Query(dns_pb2.QueryRequest(message=b"grow less"), timeout=LIMIT_S)).message) == MAX_ANSWER_BYTES - 64
+    assert len((await world.dns.Query(dns_pb2.QueryRequest(message=b"grow less"), timeout=LIMIT_S)).message) == MAX_RESPONSE_BYTES - 64
     for message in (b"x" * MAX_MESSAGE_BYTES, b"grow"):
         with pytest.raises(aio.AioRpcError) as caught:
             await world.dns.Query(dns_pb2.QueryRequest(message=message), timeout=LIMIT_S)
@@ -386,12 +386,12 @@ async def test_where_nobody_answers_the_error_says_where_and_why(address: str, s
 @pytest.mark.ci
 async def test_a_channel_to_a_foreign_server_has_the_limits_it_is_given() -> None:
     """A request may be larger than rostra's own servers accept."""
-    size = MAX_ANSWER_BYTES + 1
+    size = MAX_RESPONSE_BYTES + 1
     echo = grpc.unary_unary_rpc_method_handler(lambda request, _: request)
     server = aio.server(options=[("grpc.max_receive_message_length", -1)])
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("any.Service", {"Echo": echo})])
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
-    async with connect_outside(f"127.0.0.1:{port}", max_answer_bytes=2 * size) as channel:
+    async with connect_outside(f"127.0.0.1:{port}", max_response_bytes=2 * size) as channel:
         assert await channel.unary_unary("/any.Service/Echo")(b"x" * size, timeout=LIMIT_S) == b"x" * size
     await server.stop(None)

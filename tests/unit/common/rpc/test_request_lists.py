@@ -78,7 +78,7 @@ async def test_a_method_gets_the_longest_list_and_not_a_longer_one(method: str, 
 
             async def ask(checks: int) -> list[bytes]:
                 call = channel.stream_stream(f"/test/{method}")(iter([register(checks=[{}] * checks).SerializeToString()]), timeout=20)
-                return [answer async for answer in call]
+                return [response async for response in call]
 
             assert await ask(MAX_ITEMS) == [b""]
             with pytest.raises(aio.AioRpcError) as refusal:

@@ -28,8 +28,8 @@ SERVING = health_pb2.HealthCheckResponse.SERVING
 
 
 async def status(channel: aio.Channel) -> int:
-    answer = await health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=30.0, wait_for_ready=True)
-    return int(answer.status)
+    response = await health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=30.0, wait_for_ready=True)
+    return int(response.status)
 
 
 @pytest.mark.parametrize("name", ["a#b", "a?b", "a,b", "a%20b", "a b", "größe%", "a%2Cb,c#"])

@@ -19,7 +19,7 @@ from ..helpers import CLUSTER, Cluster, Server
 
 LENGTH_S = 0.3
 LONGEST_S = LENGTH_S / CLOCK_RATE_MARGIN
-"""A leader waits for this long after the last answer of a follower with a grant."""
+"""A leader waits for this long after the last response of a follower with a grant."""
 OPTIONS = Options(grants_from=0.0, grant_s=LENGTH_S)
 
 
@@ -203,9 +203,9 @@ def test_a_grant_is_wanted_while_there_are_many_reads() -> None:
 def test_grants_survive_the_wire_and_older_servers_know_none() -> None:
     head = CLUSTER, PeerId("n1", "a"), PeerId("n2", "b"), 3
     append = AppendRequest(*head, round=4, previous_index=5, previous_term=2, commit_index=5, entries=[])
-    answer = AppendResponse(*head, round=4, success=True, match_index=5)
+    response = AppendResponse(*head, round=4, success=True, match_index=5)
     grant = ReadGrant(12345.678901, 0.25)
-    for message in (append, answer, replace(append, grant=grant), replace(answer, grant_requested=grant.requested)):
+    for message in (append, response, replace(append, grant=grant), replace(response, grant_requested=grant.requested)):
         assert message_from_proto(message_to_proto(message)) == message
     assert not message_to_proto(append).append_request.HasField("read_grant")
 

@@ -100,7 +100,7 @@ async def test_a_proposal_from_outside_that_is_no_command_is_refused_and_the_nex
                 batch = consensus_pb2.ProposalBatch(proposals=[consensus_pb2.Proposal(sequence=sequence, data=data)])
                 yield consensus_pb2.ProposeRequest(batch=batch)
 
-        results = [result async for answer in servicer.Propose(requests(), FROM_OUTSIDE) for result in answer.results.results]
+        results = [result async for response in servicer.Propose(requests(), FROM_OUTSIDE) for result in response.results.results]
         assert {result.sequence: result.error.kind for result in results} == {0: "BadRequest", 1: "BadRequest", 2: "BadRequest", 3: ""}
         assert consensus.core.log.last_index == before + 1
 

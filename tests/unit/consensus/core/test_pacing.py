@@ -133,6 +133,6 @@ def test_a_transfer_and_a_removal_are_not_delayed() -> None:
 
 def test_of_followers_with_the_same_log_the_quickest_commits() -> None:
     cluster, leader = led()
-    leader.core.progress[cluster["n2"].id].answer_s = 0.01
+    leader.core.progress[cluster["n2"].id].response_s = 0.01
     write(cluster, leader)
     assert next(each.to for each in cluster.delivered if isinstance(each, AppendRequest)) == cluster["n3"].id

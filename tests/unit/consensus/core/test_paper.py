@@ -958,9 +958,9 @@ def test_6_4_a_quorum_read_waits_for_a_round_that_was_sent_after_it_came() -> No
         cluster.servers[message.to.node_id].core.step(message, cluster.now)
         cluster.servers[message.to.node_id].pump()
     cluster.queue = type(cluster.queue)(m for m in cluster.queue if m not in first)
-    answers = list(cluster.queue)
+    responses = list(cluster.queue)
     cluster.queue.clear()
-    leader.core.step(answers[0], cluster.now)
+    leader.core.step(responses[0], cluster.now)
     leader.pump()
     assert [result.context for result in leader.reads] == [1]
     cluster.deliver()
@@ -1003,7 +1003,7 @@ def test_6_4_who_was_asked_for_reads_and_answered_is_asked_again_and_nobody_is_a
         asked |= {message.to for message in cluster.queue}
         cluster.advance(0.02)
         for peer, progress in leader.core.progress.items():
-            progress.answer_s = 0.003 if peer in asked else 0.002
+            progress.response_s = 0.003 if peer in asked else 0.002
     assert len(asked) == 1
     leader.read(ReadMode.QUORUM, 6)
     cluster.deliver()
@@ -1110,8 +1110,8 @@ def test_6_4_1_no_lease_is_given_on_a_promise_that_is_not_on_disk() -> None:
         cluster.now,
     )
     new.pump()
-    (answer,) = [m for m in cluster.queue if isinstance(m, messages.AppendResponse)]
-    assert answer.promise_s == 0.0
+    (response,) = [m for m in cluster.queue if isinstance(m, messages.AppendResponse)]
+    assert response.promise_s == 0.0
 
 
 def test_6_4_1_a_restarted_server_grants_no_vote_for_the_longest_time_it_may_have_promised() -> None:
@@ -1297,7 +1297,9 @@ def test_10_2_1_word_of_the_commit_index_is_not_answered() -> None:
     index = leader.propose(b"a")
     cluster.deliver(drop=[messages.AppendResponse])
     cluster["n2"].core.step(
-        messages.AppendRequest(CLUSTER, leader.id, cluster["n2"].id, leader.core.term, messages.NO_ANSWER, index, leader.core.term, index),
+        messages.AppendRequest(
+            CLUSTER, leader.id, cluster["n2"].id, leader.core.term, messages.NO_RESPONSE, index, leader.core.term, index
+        ),
         cluster.now,
     )
     cluster["n2"].pump()

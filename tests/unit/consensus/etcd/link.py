@@ -16,7 +16,7 @@ from rostra.etcd import wire_pb2 as wire
 
 from .store import Store
 
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 MOVE_ON_S = 0.7
 
 
@@ -25,9 +25,9 @@ class Faults:
     """Probabilities, for each attempt."""
 
     lost_request: float = 0.0
-    lost_answer: float = 0.0
+    lost_response: float = 0.0
     late: float = 0.0
-    """Carried out later, when nobody waits for the answer any more."""
+    """Carried out later, when nobody waits for the response any more."""
     late_s: tuple[float, float] = (0.0, 20.0)
     broken_watch: float = 0.0
     delay_s: float = 0.002
@@ -78,7 +78,7 @@ class Link:
     def watch(self, request: wire.WatchCreateRequest) -> Watch:
         return Watch(self, request)
 
-    async def _ask(self, operation: Callable[[], Answer], within_s: float, *, changes: bool = True) -> Answer:
+    async def _ask(self, operation: Callable[[], Response], within_s: float, *, changes: bool = True) -> Response:
         loop = asyncio.get_running_loop()
         end, is_open = loop.time() + within_s, False
         while loop.time() < end:
@@ -95,20 +95,20 @@ class Link:
                 continue
             fate -= self.faults.late
             try:
-                answer = operation()
+                response = operation()
             except Unavailable as error:
                 if isinstance(error, OutOfSpace):
                     self.answered_at = loop.time()
                 if is_open:
                     raise UnknownOutcome("an earlier attempt is open") from None
                 raise
-            if fate < self.faults.lost_answer:
+            if fate < self.faults.lost_response:
                 is_open |= changes
                 await asyncio.sleep(MOVE_ON_S)
                 continue
             await self._travel()
             self.answered_at = loop.time()
-            return answer
+            return response
         raise UnknownOutcome("etcd did not answer") if is_open else NoLeader
 
     async def _travel(self) -> None:

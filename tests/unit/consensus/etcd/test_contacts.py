@@ -106,9 +106,9 @@ async def test_a_follower_that_is_cut_off_names_no_leader_and_takes_no_vacant_of
 
 def test_servers_that_have_left_gossip_and_still_answer_do_not_isolate_the_last_one():
     others = [Server(name, name, name, f"{name}:8300", 1) for name in "bc"]
-    answers = dict.fromkeys("bc", ServerContacts())
-    assert not isolation("a", others, answers, Sight(left={"b", "c"}))
-    assert isolation("a", others, answers, Sight()) == "b at b:8300 is not alive in gossip; c at c:8300 is not alive in gossip"
+    responses = dict.fromkeys("bc", ServerContacts())
+    assert not isolation("a", others, responses, Sight(left={"b", "c"}))
+    assert isolation("a", others, responses, Sight()) == "b at b:8300 is not alive in gossip; c at c:8300 is not alive in gossip"
 
 
 @pytest.mark.parametrize("has_most", [True, False])

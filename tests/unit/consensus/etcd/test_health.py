@@ -24,19 +24,19 @@ class Cluster:
     answered_at = -math.inf
     is_full = False
 
-    def __init__(self, **answers: StatusResponse | Forbidden | None) -> None:
-        self.answers: Mapping[str, StatusResponse | Forbidden | None] = answers
+    def __init__(self, **responses: StatusResponse | Forbidden | None) -> None:
+        self.responses: Mapping[str, StatusResponse | Forbidden | None] = responses
 
     @property
     def endpoints(self) -> list[str]:
-        return list(self.answers)
+        return list(self.responses)
 
     async def status(self, endpoint: str) -> StatusResponse:
-        if (answer := self.answers[endpoint]) is None:
+        if (response := self.responses[endpoint]) is None:
             raise Unavailable("no answer")
-        if isinstance(answer, Forbidden):
-            raise answer
-        return answer
+        if isinstance(response, Forbidden):
+            raise response
+        return response
 
 
 def status(size: int = 0, quota: int = 0, version: str = "3.5.14") -> StatusResponse:
@@ -47,8 +47,8 @@ async def rounds(cluster: Cluster, *later: Mapping[str, StatusResponse | None]) 
     """Looks once at each state of the cluster."""
     watch = Health(cluster, interval_s=0.0)
     run = asyncio.ensure_future(watch.run())
-    for answers in (cluster.answers, *later):
-        cluster.answers = answers
+    for responses in (cluster.responses, *later):
+        cluster.responses = responses
         for _ in range(10):
             await asyncio.sleep(0)
             if run.done():

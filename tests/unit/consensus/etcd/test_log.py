@@ -5,7 +5,7 @@ from __future__ import annotations
 from rostra.common.model.keys import SMALL_COMMAND_BYTES
 from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES
 from rostra.consensus.core.model import PeerId
-from rostra.consensus.etcd.access import MAX_ANSWER_BYTES
+from rostra.consensus.etcd.access import MAX_RESPONSE_BYTES
 from rostra.consensus.etcd.bootstrap import create_request
 from rostra.consensus.etcd.keys import Batch, Cluster, encode_batch
 from rostra.consensus.etcd.log import PAGE, append_request, next_batch, read_request
@@ -37,10 +37,10 @@ def catch_up(state: State, store: Store) -> None:
 def append(state: State, store: Store, nonce: bytes, *commands: bytes, now_ns: int = 7) -> bool:
     """One attempt of a server. It learns the result, if it succeeded."""
     first, batch = state.log.last_index + 1, next_batch(state.log, nonce, commands, 1, now_ns)
-    answer = store.txn(append_request(KEYS, state.log, batch))
-    if answer.succeeded:
+    response = store.txn(append_request(KEYS, state.log, batch))
+    if response.succeeded:
         state.take_batch(first, batch, encode_batch(batch))
-    return answer.succeeded
+    return response.succeeded
 
 
 def test_of_two_servers_at_the_same_place_one_wins_and_the_other_learns_what_stands_there() -> None:
@@ -48,9 +48,9 @@ def test_of_two_servers_at_the_same_place_one_wins_and_the_other_learns_what_sta
     a, b = server(store, "a"), server(store, "b")
     assert append(a, store, b"1", b"x", b"y")
     request = append_request(KEYS, b.log, next_batch(b.log, b"2", [b"z"], 1, 7))
-    answer = store.txn(request)
-    assert not answer.succeeded
-    b.take_batches(answer.responses[0].response_range.kvs)
+    response = store.txn(request)
+    assert not response.succeeded
+    b.take_batches(response.responses[0].response_range.kvs)
     assert b.log.slice(2, 4) == a.log.slice(2, 4)
     assert append(b, store, b"2", b"z")
     assert b.log.last_index == 4
@@ -93,7 +93,7 @@ def test_an_own_batch_is_found_whichever_way_it_comes() -> None:
     a = server(store)
     batch = next_batch(a.log, b"mine", [b"x"], 1, 7)
     a.log.seek(b"mine")
-    store.txn(append_request(KEYS, a.log, batch))  # the answer is lost
+    store.txn(append_request(KEYS, a.log, batch))  # the response is lost
     a.take_events(wire_pb2.WatchResponse(events=store.history[-1:]))
     assert a.log.found == (2, 1)
 
@@ -106,7 +106,7 @@ def test_pages_are_limited_by_number_and_fit_into_an_answer() -> None:
     assert all(0 < each.limit <= PAGE for each in [*pages, *looks] if each.range_end == KEYS.log_end)
     largest = len(encode_batch(Batch(b"0" * 12, 1, 1, 1, 2, [b"x" * MAX_MESSAGE_BYTES])))
     assert BATCH_BYTES < len(encode_batch(Batch(b"0" * 12, 1, 1, 1, 2, [b"x" * SMALL_COMMAND_BYTES]))) < 1.5 * 1024 * 1024
-    assert largest * PAGE < MAX_ANSWER_BYTES
+    assert largest * PAGE < MAX_RESPONSE_BYTES
 
 
 def test_a_log_can_begin_at_a_later_index() -> None:

@@ -29,21 +29,21 @@ LOST = (grpc.StatusCode.UNAVAILABLE, "Socket closed")
 NO_LEADER = (grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader")
 NOT_REACHED = (grpc.StatusCode.UNAVAILABLE, "failed to connect to all addresses; last error: refused")
 
-Answer = Callable[[], Awaitable[PutResponse]]
+Response = Callable[[], Awaitable[PutResponse]]
 
 
 class Channel:
     """A member whose calls all end in the same way."""
 
-    def __init__(self, answer: Answer) -> None:
-        self._answer = answer
+    def __init__(self, response: Response) -> None:
+        self._response = response
 
     def unary_unary(self, *_: object, **__: object) -> Callable[..., Awaitable[PutResponse]]:
-        return lambda *_, **__: self._answer()
+        return lambda *_, **__: self._response()
 
 
-def members(**answers: Answer) -> Members:
-    by_name: Mapping[str, Answer] = answers
+def members(**responses: Response) -> Members:
+    by_name: Mapping[str, Response] = responses
     return Members(list(by_name), lambda name: Channel(by_name[name]), rng=random.Random(1))
 
 
@@ -55,7 +55,7 @@ async def hangs() -> PutResponse:
     return await asyncio.get_running_loop().create_future()
 
 
-def fails(code: grpc.StatusCode, text: str) -> Answer:
+def fails(code: grpc.StatusCode, text: str) -> Response:
     async def fail() -> PutResponse:
         raise aio.AioRpcError(code, aio.Metadata(), aio.Metadata(), text)
 
@@ -82,13 +82,13 @@ async def test_a_member_that_refuses_to_tell_its_state_is_not_taken_for_a_silent
 
 @pytest.mark.ci
 @pytest.mark.parametrize("first", [hangs, fails(*LOST), fails(*TOO_LARGE_HERE)])
-async def test_a_refusal_proves_nothing_if_an_earlier_attempt_may_have_been_carried_out(first: Answer) -> None:
+async def test_a_refusal_proves_nothing_if_an_earlier_attempt_may_have_been_carried_out(first: Response) -> None:
     with pytest.raises(UnknownOutcome, match="repetition: mvcc: database space exceeded"):
         await members(a=first, b=fails(*FULL)).put(PutRequest())
 
 
 @pytest.mark.parametrize("first", [fails(*NOT_REACHED), fails(*NO_LEADER)])
-async def test_a_refusal_counts_if_earlier_attempts_did_nothing(first: Answer) -> None:
+async def test_a_refusal_counts_if_earlier_attempts_did_nothing(first: Response) -> None:
     with pytest.raises(OutOfSpace):
         await members(a=first, b=fails(*FULL)).put(PutRequest())
 
@@ -205,11 +205,11 @@ async def test_an_attempt_that_fails_while_the_call_ends_leaves_no_traceback(cap
 
 @in_virtual_time
 async def test_a_server_is_stuck_from_a_call_about_keys_without_an_answer_until_one_with_an_answer() -> None:
-    answers = [hangs]
-    etcd = members(a=lambda: answers[0]())
+    responses = [hangs]
+    etcd = members(a=lambda: responses[0]())
     with pytest.raises(UnknownOutcome):
         await etcd.put(PutRequest())
     assert etcd.is_stuck
-    answers[0] = succeeds
+    responses[0] = succeeds
     await etcd.put(PutRequest())
     assert not etcd.is_stuck

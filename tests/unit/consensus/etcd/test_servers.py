@@ -31,11 +31,11 @@ async def test_a_batch_whose_answer_was_lost_comes_back_by_the_watch_and_is_not_
     async with Cluster() as cluster:
         server = cluster.start("a")
         await cluster.leader()
-        cluster.faults.lost_answer = 1.0
+        cluster.faults.lost_response = 1.0
         proposing = asyncio.ensure_future(propose(server, "x"))
         await until(lambda: "x" in commands_in(cluster))
         await asyncio.sleep(8)  # the call has ended without knowing the outcome
-        cluster.faults.lost_answer = 0.0
+        cluster.faults.lost_response = 0.0
         await asyncio.wait([proposing])
         await propose(server, "y")
         assert commands_in(cluster) == ["x", "y"]
@@ -110,7 +110,7 @@ async def test_a_batch_that_was_sent_before_a_trim_has_an_unknown_outcome() -> N
         sleeper, _ = cluster.start("a"), cluster.start("b")
         await cluster.leader()
         await cluster.settled()
-        sleeper.link.faults = Faults(lost_answer=1.0, broken_watch=1.0)
+        sleeper.link.faults = Faults(lost_response=1.0, broken_watch=1.0)
         proposing = asyncio.ensure_future(sleeper.consensus.propose([b"x"], forwarded_by="n9", timeout_s=60))
         await until(lambda: "x" in commands_in(cluster))
         sleeper.link.cut = True

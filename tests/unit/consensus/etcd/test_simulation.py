@@ -26,7 +26,7 @@ pytestmark = pytest.mark.ci
 
 SEEDS = range(int(os.environ.get("ROSTRA_ETCD_SEEDS", "4")))
 NAMES = ("a", "b", "c")
-FAULTS = Faults(lost_request=0.02, lost_answer=0.03, late=0.03, broken_watch=0.02)
+FAULTS = Faults(lost_request=0.02, lost_response=0.03, late=0.03, broken_watch=0.02)
 
 
 class History:
@@ -123,7 +123,7 @@ async def simulate(seed: int, seconds: float, **options: object) -> tuple[Cluste
                 cluster.start(name)
             cluster.servers[name].link.cut = False
         cluster.store.full, cluster.store.crosses = False, lambda _: False
-        cluster.faults.lost_request = cluster.faults.lost_answer = cluster.faults.late = cluster.faults.broken_watch = 0
+        cluster.faults.lost_request = cluster.faults.lost_response = cluster.faults.late = cluster.faults.broken_watch = 0
         await asyncio.sleep(25)  # attempts that were delayed have arrived by then
         await cluster.settled()
         check(cluster, history)

@@ -1,4 +1,4 @@
-"""What a server makes of the answers of etcd: it continues only a log that provably follows its own."""
+"""What a server makes of the responses of etcd: it continues only a log that provably follows its own."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
-from rostra.consensus.core.messages import NO_ANSWER, AppendRequest, Message, ReadIndexReply
+from rostra.consensus.core.messages import NO_RESPONSE, AppendRequest, Message, ReadIndexReply
 from rostra.consensus.core.model import Entry, PeerId
 from rostra.consensus.peers.link import ExchangeStream, Link, PeerAccess
 from rostra.consensus.peers.wire import MAX_BATCH_BYTES
@@ -33,7 +33,7 @@ class Stream:
 
 
 def notice(commit_index: int) -> AppendRequest:
-    return AppendRequest("c", LEADER, PEER, 3, NO_ANSWER, 9, 3, commit_index)
+    return AppendRequest("c", LEADER, PEER, 3, NO_RESPONSE, 9, 3, commit_index)
 
 
 def append(commit_index: int) -> AppendRequest:

@@ -190,8 +190,8 @@ async def test_a_leader_whose_disk_is_full_hands_over_and_follows_again_when_the
 
 async def cannot_write(leader: Consensus) -> set[str]:
     """The nodes with a full disk, as a client of the leader learns them."""
-    answer = await RaftMembership(leader, None).get_configuration(GetConfigurationRequest())
-    passed_on = configuration_from_proto(configuration_to_proto(configuration_from_proto(answer)))
+    response = await RaftMembership(leader, None).get_configuration(GetConfigurationRequest())
+    passed_on = configuration_from_proto(configuration_to_proto(configuration_from_proto(response)))
     return {member.node_id for member in passed_on.members if member.cannot_write}
 
 

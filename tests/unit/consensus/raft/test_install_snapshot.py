@@ -56,10 +56,10 @@ class Flaky(RaftServicer):
                     raise Unavailable("the connection broke")
                 yield request
 
-        async for answer in super().InstallSnapshot(until_it_breaks(), context):
-            if answer.WhichOneof("content") == "received_bytes":
-                self.offsets.append(answer.received_bytes)
-            yield answer
+        async for response in super().InstallSnapshot(until_it_breaks(), context):
+            if response.WhichOneof("content") == "received_bytes":
+                self.offsets.append(response.received_bytes)
+            yield response
 
 
 class Connector:
@@ -158,9 +158,9 @@ class Silent(Flaky):
     async def InstallSnapshot(  # noqa: N802 - the name is the contract's
         self, request_iterator: Any, context: Any
     ) -> AsyncIterator[raft_pb2.InstallSnapshotResponse]:
-        async for answer in super().InstallSnapshot(request_iterator, context):
-            if answer.WhichOneof("content") != "installed_index":
-                yield answer
+        async for response in super().InstallSnapshot(request_iterator, context):
+            if response.WhichOneof("content") != "installed_index":
+                yield response
         await asyncio.Event().wait()
 
 

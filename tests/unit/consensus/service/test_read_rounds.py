@@ -7,8 +7,8 @@ from typing import Any, cast
 
 from rostra.consensus.core.model import ReadMode
 from rostra.consensus.raft.driver import Consensus
-from rostra.consensus.service.answers import Answers
 from rostra.consensus.service.read_rounds import ReadRounds
+from rostra.consensus.service.responses import Responses
 from rostra.errors import Busy, NoLeader
 from rostra.v1 import common_pb2, consensus_pb2
 
@@ -42,16 +42,16 @@ class FakeConsensus:
 class World:
     def __init__(self) -> None:
         self.consensus = FakeConsensus()
-        self.answers = Answers[consensus_pb2.ReadIndexResponse](8)
-        self.rounds = ReadRounds(cast(Consensus, self.consensus), self.answers)
+        self.responses = Responses[consensus_pb2.ReadIndexResponse](8)
+        self.rounds = ReadRounds(cast(Consensus, self.consensus), self.responses)
         self.nothing = self._take_nothing()
-        self.stream = self.answers.of(self.nothing)
+        self.stream = self.responses.of(self.nothing)
 
     async def _take_nothing(self) -> None:
         await asyncio.get_running_loop().create_future()
 
     async def ask(self, number: int, timeout_ms: int = 5000) -> None:
-        await self.answers.begin()
+        await self.responses.begin()
         self.rounds.start(consensus_pb2.ReadRound(round=number, consistency=common_pb2.CONSISTENCY_CONSISTENT, timeout_ms=timeout_ms))
 
     async def close(self) -> None:

@@ -88,9 +88,9 @@ async def test_files_are_kept_for_ever_and_compressed(console: World) -> None:
 
 async def test_a_page_of_another_version_is_loaded_again_when_it_needs_a_script(console: World) -> None:
     """The modules that the script uses may be others there."""
-    answers = [await console.get(f"/ui/assets/0123456789abcdef/{name}") for name in ("pages/node.js", "icon.png")]
-    assert [(answer.status, answer.headers["cache-control"]) for answer in answers] == [(200, "no-store")] * 2
-    assert answers[0].text == "location.reload();\n"
+    responses = [await console.get(f"/ui/assets/0123456789abcdef/{name}") for name in ("pages/node.js", "icon.png")]
+    assert [(response.status, response.headers["cache-control"]) for response in responses] == [(200, "no-store")] * 2
+    assert responses[0].text == "location.reload();\n"
 
 
 @pytest.mark.parametrize("path", ["/ui/../v1/agent/self", "/ui/%2e%2e/v1/agent/self", "/ui//evil.example/..", "/ui/./x"])
@@ -103,15 +103,15 @@ async def test_dots_lead_nowhere(console: World, path: str) -> None:
 @pytest.mark.parametrize("encoding", ["gzip", "identity"])
 async def test_the_page_has_its_scripts_and_its_policy_allows_just_these(console: World, path: str, encoding: str) -> None:
     """Each file more would be a round trip."""
-    answer = await console.get(f"/ui/{path}", {"Accept-Encoding": encoding})
-    text = (gzip.decompress(answer.body) if encoding == "gzip" else answer.body).decode()
+    response = await console.get(f"/ui/{path}", {"Accept-Encoding": encoding})
+    text = (gzip.decompress(response.body) if encoding == "gzip" else response.body).decode()
     assert re.findall(r'<(?:script|link)[^>]* (?:src|href)="[^"]*/([^"]+)"', text) == ["icon.png"]
     found = {
         kind: [f"'sha256-{b64encode(sha256(each.encode()).digest()).decode()}'" for each in re.findall(f"{tag}(.*?)</", text, re.DOTALL)]
         for kind, tag in (("script", '<script type="module">'), ("style", "<style>"))
     }
     assert [len(hashes) for hashes in found.values()] == [3, 1]
-    policy = answer.headers["content-security-policy"]
+    policy = response.headers["content-security-policy"]
     for kind, hashes in found.items():
         assert " ".join([f"{kind}-src 'self'", *hashes]) + ";" in policy
 
@@ -122,8 +122,8 @@ async def test_redirects_are_relative(console: World) -> None:
 
 async def test_programs_get_the_api_page_as_before(console: World) -> None:
     for path, headers in (("/", None), ("/", {"Accept": "*/*"}), ("/v1/openapi.html", BROWSER)):
-        answer = await console.get(path, headers)
-        assert (answer.status, "/v1/catalog/nodes" in answer.text) == (200, True)
+        response = await console.get(path, headers)
+        assert (response.status, "/v1/catalog/nodes" in response.text) == (200, True)
 
 
 async def test_nothing_can_be_written_there(console: World) -> None:
@@ -146,8 +146,8 @@ async def test_another_path_leaves_the_usual_one_empty() -> None:
 
 @pytest.mark.parametrize("path", ["/ui", "/ui/", "/ui/dc1/services?filter=x"])
 async def test_without_the_console_its_path_says_how_to_switch_it_on(world: World, path: str) -> None:
-    answer = await world.get(path, BROWSER)
-    assert (answer.status, answer.headers["content-type"]) == (404, "text/plain; charset=utf-8")
-    assert "-ui" in answer.text
-    assert "ui_config" in answer.text
+    response = await world.get(path, BROWSER)
+    assert (response.status, response.headers["content-type"]) == (404, "text/plain; charset=utf-8")
+    assert "-ui" in response.text
+    assert "ui_config" in response.text
     assert (await world.get("/", BROWSER)).status == 200

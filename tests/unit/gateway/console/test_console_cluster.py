@@ -186,6 +186,6 @@ async def test_the_map_of_10000_nodes_holds_nobody_up(world):
         if longest[-1] < 0.03:
             break
     assert min(longest) < 0.03
-    answer = await asking
-    assert len(answer.body) < 250_000
-    assert len(json.loads(zlib.decompress(answer.body, 31))["nodes"]) == 10_000
+    response = await asking
+    assert len(response.body) < 250_000
+    assert len(json.loads(zlib.decompress(response.body, 31))["nodes"]) == 10_000

@@ -30,8 +30,8 @@ async def test_a_service_is_shown_with_all_its_fields(world):
     tags = [console.TagCount(tag="<eu>", instances=3)]
     row = console.ServiceHealth(name="web", state=console.HEALTH_STATE_CRITICAL, instances=console.StateCounts(critical=3), tags=tags)
     world.console.show(console.ListServiceHealthResponse(summary=SUMMARY, rows=[row]))
-    answer = await world.get("/v1/console/services?q=we&state=critical&tag=eu&sort=latest&after=a&limit=9")
-    assert answer.json == LIST | {
+    response = await world.get("/v1/console/services?q=we&state=critical&tag=eu&sort=latest&after=a&limit=9")
+    assert response.json == LIST | {
         "rows": [
             {
                 "name": "web",
@@ -44,7 +44,7 @@ async def test_a_service_is_shown_with_all_its_fields(world):
             }
         ]
     }
-    assert b"<" not in answer.body
+    assert b"<" not in response.body
     assert world.console.asked[0].window == console.Window(query="we", state=3, tag="eu", sort="latest", after="a", limit=9)
 
 
@@ -57,8 +57,8 @@ async def test_the_present_state_is_asked_for_also_without_a_leader(world):
 async def test_another_datacenter_is_asked_there(world):
     assert (await world.get("/v1/console/services?dc=DC2")).status == 200
     assert world.console.asked[0].header.datacenter == "dc2"
-    answer = await world.get("/v1/console/services?dc=dc9")
-    assert (answer.status, answer.text) == (500, "No path to datacenter")
+    response = await world.get("/v1/console/services?dc=dc9")
+    assert (response.status, response.text) == (500, "No path to datacenter")
 
 
 def instance(name: str, node: str = "n1") -> console.InstanceHealth:
@@ -123,8 +123,8 @@ async def test_the_other_questions_are_passed_on(world):
 @pytest.mark.ci
 async def test_older_servers_are_named_as_the_reason(world):
     world.console.failure = Unsupported("no such method")
-    answer = await world.get("/v1/console/nodes")
-    assert (answer.status, "older version" in answer.text) == (501, True)
+    response = await world.get("/v1/console/nodes")
+    assert (response.status, "older version" in response.text) == (501, True)
 
 
 @pytest.mark.ci
@@ -154,7 +154,7 @@ async def test_older_servers_are_named_as_the_reason(world):
     ],
 )
 async def test_a_bad_parameter_is_named(world, target, name):
-    answer = await world.get(f"/v1/console/{target}")
-    assert answer.status == 400
-    assert f"parameter {name} " in answer.text or f"parameters {name} " in answer.text
+    response = await world.get(f"/v1/console/{target}")
+    assert response.status == 400
+    assert f"parameter {name} " in response.text or f"parameters {name} " in response.text
     assert world.console.asked == []

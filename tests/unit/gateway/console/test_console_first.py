@@ -1,4 +1,4 @@
-"""The answer that the web console's page contains, so that the browser need not ask for it."""
+"""The response that the web console's page contains, so that the browser need not ask for it."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from rostra.errors import NoLeader
 from rostra.gateway.console import pages
 from rostra.gateway.console.first import first_question
 from rostra.gateway.console.pages import Console
-from rostra.gateway.http.answer import Answer, StreamedAnswer, json_answer, text_answer
 from rostra.gateway.http.browsers import WebPages
+from rostra.gateway.http.response import HttpResponse, StreamedResponse, json_response, text_response
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings
 
 
@@ -44,17 +44,17 @@ def test_each_page_begins_with_one_list(address: str, asked: str | None) -> None
     assert (f"{question.list}?{question.query}" if question.list else None) == asked
 
 
-async def page_with(ask: Callable[[str, str], Awaitable[Answer | None]]) -> str:
+async def page_with(ask: Callable[[str, str], Awaitable[HttpResponse | None]]) -> str:
     settings = GatewaySettings(console=ConsoleSettings(enabled=True))
     console = Console(settings, WebPages((), (), ()), ask, has_acl=False)
-    answer = await console.answer("GET", b"/ui/dc1/services", b"q=a", {})
-    assert isinstance(answer, StreamedAnswer)
-    return b"".join([part async for part in answer.chunks]).decode()
+    response = await console.answer("GET", b"/ui/dc1/services", b"q=a", {})
+    assert isinstance(response, StreamedResponse)
+    return b"".join([part async for part in response.chunks]).decode()
 
 
 async def test_the_page_contains_question_and_answer() -> None:
-    async def ask(path: str, query: str) -> Answer:
-        return json_answer(json.dumps({"path": path, "query": query, "name": "</script><script>"}).encode())
+    async def ask(path: str, query: str) -> HttpResponse:
+        return json_response(json.dumps({"path": path, "query": query, "name": "</script><script>"}).encode())
 
     page = await page_with(ask)
     assert page.count("</script>") == 5
@@ -65,26 +65,26 @@ async def test_the_page_contains_question_and_answer() -> None:
     }
 
 
-async def refused(path: str, query: str) -> Answer:
-    return text_answer(403, "Permission denied")
+async def refused(path: str, query: str) -> HttpResponse:
+    return text_response(403, "Permission denied")
 
 
 async def unserved(path: str, query: str) -> None:
     return None
 
 
-async def failing(path: str, query: str) -> Answer:
+async def failing(path: str, query: str) -> HttpResponse:
     raise NoLeader
 
 
-async def endless(path: str, query: str) -> Answer:
+async def endless(path: str, query: str) -> HttpResponse:
     return await asyncio.get_running_loop().create_future()
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("ask", [refused, unserved, failing, endless])
 async def test_without_an_answer_the_page_comes_all_the_same(
-    ask: Callable[[str, str], Awaitable[Answer | None]], monkeypatch: pytest.MonkeyPatch
+    ask: Callable[[str, str], Awaitable[HttpResponse | None]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pages, "FIRST_ANSWER_S", 0.01)
+    monkeypatch.setattr(pages, "FIRST_RESPONSE_S", 0.01)
     assert 'id="first"' not in await page_with(ask)

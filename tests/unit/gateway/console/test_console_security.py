@@ -61,9 +61,9 @@ async def test_the_page_is_only_for_names_that_no_stranger_controls() -> None:
         "evil.example:8500": 403,
     }  # fmt: skip
     for host, status in hosts.items():
-        answer = await ask(connection, "GET", "/ui/", {"Host": host, "Accept-Language": "en"})
-        assert answer.status == status, host
-    assert "http_config.web_origins" in answer.text
+        response = await ask(connection, "GET", "/ui/", {"Host": host, "Accept-Language": "en"})
+        assert response.status == status, host
+    assert "http_config.web_origins" in response.text
     await world.stop()
 
 
@@ -90,8 +90,8 @@ async def test_read_only_refuses_every_write_of_a_browser_and_none_of_a_program(
         {"Accept-Language": ""},
     ):
         for method, target, body in WRITES:
-            answer = await ask(connection, method, target, {"Host": AGENT, **sign}, body)
-            assert (answer.status, "ui_config.read_only" in answer.text) == (403, True), (target, sign)
+            response = await ask(connection, method, target, {"Host": AGENT, **sign}, body)
+            assert (response.status, "ui_config.read_only" in response.text) == (403, True), (target, sign)
             if connection.reader.at_eof():
                 connection = await world.connect()
     assert (await ask(connection, "PUT", "/v1/catalog/register", {"Host": AGENT}, NODE)).status == 200

@@ -169,8 +169,8 @@ def test_a_slow_reader_gets_the_whole_list_instead_of_what_it_missed():
         for name in "bcd":
             servers.set(name)
             assert list(decoded(await anext(quick))[1]["set"]) == [name]
-        event, answer = decoded(await anext(slow))
-        assert (event, [row["name"] for row in answer["rows"]]) == ("all", list("abcd"))
+        event, response = decoded(await anext(slow))
+        assert (event, [row["name"] for row in response["rows"]]) == ("all", list("abcd"))
         await slow.aclose(), await quick.aclose()
 
     run(main())
@@ -379,6 +379,6 @@ async def test_a_quiet_stream_is_not_idle_and_ends_with_the_gateway():
 @pytest.mark.ci
 @pytest.mark.parametrize(("target", "text"), [("", "parameter list is"), ("?list=find", "list"), ("?list=services&limit=x", "limit")])
 async def test_a_bad_question_is_refused_before_the_stream_begins(world, target, text):
-    answer = await world.get(f"/v1/console/watch{target}")
-    assert answer.status == 400
-    assert text in answer.text
+    response = await world.get(f"/v1/console/watch{target}")
+    assert response.status == 400
+    assert text in response.text

@@ -96,8 +96,8 @@ class Port:
                 if handler.unary_unary:
                     await handler.unary_unary(data[0], context)
                 else:
-                    answers = handler.unary_stream(data[0], context) if handler.unary_stream else handler.stream_stream(sent(), context)
-                    _ = [answer async for answer in answers]
+                    responses = handler.unary_stream(data[0], context) if handler.unary_stream else handler.stream_stream(sent(), context)
+                    _ = [response async for response in responses]
         except RefusedError as error:
             assert self.reached == data[:-1], "the last request is the refused one"
             return str(error)

@@ -56,7 +56,7 @@ class Server(RegistrationServiceServicer, KeyValueServiceServicer):
     async def PutKey(self, request: Any, context: Any) -> Any:  # noqa: N802
         return await self._answer(PutKeyResponse(), context)
 
-    async def _answer(self, answer: Any, context: Any) -> Any:
+    async def _answer(self, response: Any, context: Any) -> Any:
         self.calls += 1
         if self.fault == "has no leader":
             raise NoLeader
@@ -66,7 +66,7 @@ class Server(RegistrationServiceServicer, KeyValueServiceServicer):
             await context.abort(grpc.StatusCode.UNAVAILABLE, "Socket closed")
         if self.fault:
             await asyncio.Event().wait()
-        return answer
+        return response
 
 
 class Agent:
@@ -86,17 +86,17 @@ class Agent:
         self.programs, self.keys = RegistrationServiceStub(channel), KeyValueServiceStub(channel)
 
 
-async def outcome(answer: Any) -> Any:
+async def outcome(response: Any) -> Any:
     try:
-        return await asyncio.wait_for(answer, 10)
+        return await asyncio.wait_for(response, 10)
     except aio.AioRpcError as error:
         return error_from_rpc(error)
 
 
 async def say(call: Any, grace_ms: int) -> int | RostraError:
     await call.write(RegisterProgramRequest(grace_ms=grace_ms))
-    answer = await outcome(call.read())
-    return answer if isinstance(answer, RostraError) else answer.index
+    response = await outcome(call.read())
+    return response if isinstance(response, RostraError) else response.index
 
 
 async def test_messages_answers_and_errors_are_passed_on() -> None:

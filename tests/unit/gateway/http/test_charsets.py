@@ -9,8 +9,8 @@ import pytest
 from rostra.common.model.catalog import HealthStatus
 from rostra.gateway.api.discovery.payloads import AgentCheckBody, AgentServiceBody, RegisterBody, TtlBody
 from rostra.gateway.api.kv.transaction_requests import OperationBody
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.bodies import decode_body
+from rostra.gateway.http.response import HttpError
 
 from ..conftest import World
 

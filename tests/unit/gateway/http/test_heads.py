@@ -53,9 +53,9 @@ async def test_it_is_refused_by_name_after_the_requests_before_it_were_answered(
     connection.writer.write(head)
     if before:
         assert (await connection.receive()).status == (404 if before == "/v1/nope" else 200)
-    answer = await connection.receive()
-    assert (answer.status, answer.headers["connection"]) == (status, "close")
-    assert text in answer.text
+    response = await connection.receive()
+    assert (response.status, response.headers["connection"]) == (status, "close")
+    assert text in response.text
     assert await connection.closed()
     assert isinstance(world.hub, SmallHub)
     assert not world.hub.commands
@@ -111,8 +111,8 @@ async def test_a_body_that_would_be_too_large_is_refused_before_it_is_sent(world
 async def test_options_of_the_server_as_such(world: World) -> None:
     connection = await world.connect()
     connection.writer.write(b"OPTIONS * HTTP/1.1\r\nHost: test\r\nContent-Length: 2\r\n\r\n{}" + GET + b"\r\n")
-    answer = await connection.receive()
-    assert (answer.status, answer.body) == (200, b"")
+    response = await connection.receive()
+    assert (response.status, response.body) == (200, b"")
     assert (await connection.receive()).status == 200
 
 
@@ -124,8 +124,8 @@ async def test_a_client_of_http_1_0_keeps_its_connection_if_it_asks_to(world: Wo
     for _ in range(2):
         connection.writer.write(head * 2)
         for _ in range(2):
-            answer = await connection.receive()
-            assert (answer.status, answer.headers["connection"]) == (200, "keep-alive")
+            response = await connection.receive()
+            assert (response.status, response.headers["connection"]) == (200, "keep-alive")
     connection.writer.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
     assert (await connection.receive()).headers["connection"] == "close"
     assert await connection.closed()
@@ -145,14 +145,14 @@ async def test_a_stream_to_a_client_of_http_1_0_is_without_chunks_and_ends_with_
 @pytest.mark.parametrize("path", ["/v1/catalog/services", "/v1/health/service/web", "/v1/agent/services", "/v1/agent/service/web"])
 async def test_another_namespace_is_refused_by_header_as_by_parameter(world: World, path: str) -> None:
     for _ in range(2):
-        answer = await world.get(path, {"X-Consul-Namespace": "other"})
-        assert answer.status == 400
-        assert answer.text == 'Bad request: Invalid header: "X-Consul-Namespace" - Namespaces are a Consul Enterprise feature'
+        response = await world.get(path, {"X-Consul-Namespace": "other"})
+        assert response.status == 400
+        assert response.text == 'Bad request: Invalid header: "X-Consul-Namespace" - Namespaces are a Consul Enterprise feature'
     assert (await world.get("/v1/catalog/nodes", {"X-Consul-Namespace": "other"})).status == 200
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/catalog/nodes?near=%zz", "/v1/status/leader?x=%", "/v1/agent/checks?filter=%a"])
 async def test_a_query_with_an_escape_that_is_none_is_400(world: World, path: str) -> None:
-    answer = await world.get(path)
-    assert (answer.status, "invalid URL escape" in answer.text) == (400, True)
+    response = await world.get(path)
+    assert (response.status, "invalid URL escape" in response.text) == (400, True)

@@ -31,9 +31,9 @@ async def test_a_change_of_the_answer_wakes_it_with_the_new_answer(world: World,
     index = world.hub.register("n1")
     waiting = await block(world, f"/v1/catalog/nodes?index={index}{mode}")
     changed = world.hub.register("n2")
-    answer = await waiting.receive()
-    assert answer.index == changed
-    assert '"n2"' in answer.text
+    response = await waiting.receive()
+    assert response.index == changed
+    assert '"n2"' in response.text
 
 
 @pytest.mark.ci
@@ -99,8 +99,8 @@ async def test_ten_thousand_writes_of_others_wake_nobody(world: World) -> None:
 
 async def test_one_that_times_out_answers_after_wait_and_at_most_a_sixteenth_more(world: World) -> None:
     index = world.hub.register("n1")
-    answer = await pending_for(0.155, world.get(f"/v1/catalog/nodes?index={index}&wait=160ms"))
-    assert (answer.status, answer.index) == (200, index)
+    response = await pending_for(0.155, world.get(f"/v1/catalog/nodes?index={index}&wait=160ms"))
+    assert (response.status, response.index) == (200, index)
 
 
 async def test_an_index_of_the_future_waits_and_then_tells_the_real_one(world: World) -> None:
@@ -112,8 +112,8 @@ async def test_one_that_times_out_takes_a_barrier_first(world: World) -> None:
     index = world.hub.register("n1")
     waiting = await block(world, f"/v1/catalog/nodes?index={index}&wait=20ms")
     world.hub.leader = False
-    answer = await waiting.receive()
-    assert (answer.status, answer.text) == (500, "No cluster leader")
+    response = await waiting.receive()
+    assert (response.status, response.text) == (500, "No cluster leader")
 
 
 async def test_a_client_that_vanishes_gives_its_place_back(world: World) -> None:
@@ -130,9 +130,9 @@ async def test_all_who_wait_for_one_answer_are_woken_by_one_change(world: World)
     waiting = [await block(world, f"/v1/health/service/web?index={index}") for _ in range(100)]
     assert len(world.hub.listeners) == 1
     world.hub.apply(Registration(Node("n1", "127.0.0.1"), checks=(Check("n1", "c", "c", HealthStatus.PASSING),)))
-    answers = [await each.receive() for each in waiting]
-    assert {answer.body for answer in answers} == {answers[0].body}
-    assert {answer.index for answer in answers} == {world.hub.state.applied_index}
+    responses = [await each.receive() for each in waiting]
+    assert {response.body for response in responses} == {responses[0].body}
+    assert {response.index for response in responses} == {world.hub.state.applied_index}
 
 
 async def test_requests_behind_a_blocking_query_wait_for_their_turn(world: World) -> None:
@@ -151,9 +151,9 @@ async def test_a_listener_that_closes_ends_blocking_queries(world: World) -> Non
     index = world.hub.register("n1")
     waiting = await block(world, f"/v1/catalog/nodes?index={index}")
     await world.role.stop()
-    answer = await waiting.receive()
-    assert (answer.status, answer.headers["connection"], world.blocked) == (500, "close", 0)
-    assert answer.text == "The agent is stopping, so no catalog answers"
+    response = await waiting.receive()
+    assert (response.status, response.headers["connection"], world.blocked) == (500, "close", 0)
+    assert response.text == "The agent is stopping, so no catalog answers"
     assert await asyncio.wait_for(waiting.closed(), 60)
 
 
@@ -200,5 +200,5 @@ async def test_it_reads_again_if_a_view_is_missing_at_its_timeout(world: World, 
 
     index = world.hub.register("n1")
     monkeypatch.setattr(world.hub, "wait", wait)
-    answer = await world.get(f"/v1/catalog/nodes?index={index}&near=n1")  # with "near", a query is not parked
-    assert (answer.status, answer.index) == (200, index)
+    response = await world.get(f"/v1/catalog/nodes?index={index}&near=n1")  # with "near", a query is not parked
+    assert (response.status, response.index) == (200, index)

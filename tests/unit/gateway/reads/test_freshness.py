@@ -39,8 +39,8 @@ async def test_headers_tell_index_leader_contact_and_the_consistency_that_was_as
     ],
 )
 async def test_parameters_that_contradict_or_cannot_be_read_are_400(world: World, query: str, text: str) -> None:
-    answer = await world.get(f"/v1/catalog/nodes?{query}")
-    assert (answer.status, answer.text) == (400, text)
+    response = await world.get(f"/v1/catalog/nodes?{query}")
+    assert (response.status, response.text) == (400, text)
 
 
 async def test_without_a_leader_stale_answers_at_once_and_the_others_say_no_cluster_leader(world: World) -> None:
@@ -50,9 +50,9 @@ async def test_without_a_leader_stale_answers_at_once_and_the_others_say_no_clus
     assert stale.status == 200
     assert stale.headers["x-consul-knownleader"] == "false"
     for query in ("", "?consistent"):
-        answer = await world.get(f"/v1/catalog/nodes{query}")
-        assert (answer.status, answer.text) == (500, "No cluster leader")
-        assert answer.headers["x-consul-knownleader"] == "false"
+        response = await world.get(f"/v1/catalog/nodes{query}")
+        assert (response.status, response.text) == (500, "No cluster leader")
+        assert response.headers["x-consul-knownleader"] == "false"
 
 
 async def test_a_default_read_waits_for_its_barrier_and_sees_what_was_written_before_it_was_reached(world: World) -> None:
@@ -73,17 +73,17 @@ async def test_a_barrier_that_fails_is_no_cluster_leader(world: World) -> None:
     connection.send("GET", "/v1/catalog/nodes")
     await until(lambda: bool(world.hub.held))
     world.hub.held[0].set_exception(NoLeader())
-    answer = await connection.receive()
-    assert (answer.status, answer.text) == (500, "No cluster leader")
+    response = await connection.receive()
+    assert (response.status, response.text) == (500, "No cluster leader")
 
 
 async def test_cached_answers_from_the_view_and_says_hit_where_consul_caches(world: World) -> None:
     world.hub.register("n1", "web")
     world.hub.leader = False
-    answer = await world.get("/v1/health/service/web?cached")
-    assert answer.status == 200
-    assert answer.headers["x-cache"] == "HIT"
-    assert answer.headers["age"] == "0"
+    response = await world.get("/v1/health/service/web?cached")
+    assert response.status == 200
+    assert response.headers["x-cache"] == "HIT"
+    assert response.headers["age"] == "0"
 
 
 async def test_status_names_the_leader_and_the_peers(world: World) -> None:
@@ -100,8 +100,8 @@ async def test_too_many_blocking_queries_are_429() -> None:
     first = await world.connect()
     first.send("GET", f"/v1/catalog/nodes?index={index}")
     await until(lambda: world.blocked == 1)
-    answer = await world.get(f"/v1/catalog/nodes?index={index}&stale")
-    assert answer.status == 429
+    response = await world.get(f"/v1/catalog/nodes?index={index}&stale")
+    assert response.status == 429
     world.hub.register("n2")
     assert (await first.receive()).status == 200
     await world.stop()
@@ -152,6 +152,6 @@ async def test_max_stale_answers_without_a_leader_until_the_last_contact_is_olde
     world.hub.register("n1")
     world.hub.leader = False
     monkeypatch.setattr(type(world.hub), "contact", Contact(last_contact_ms=5000, caught_up=True))
-    answer = await world.get(f"/v1/catalog/nodes?{query}")
-    assert answer.status == (200 if is_answered else 500)
+    response = await world.get(f"/v1/catalog/nodes?{query}")
+    assert response.status == (200 if is_answered else 500)
     assert (await world.get("/v1/session/list")).status == 500

@@ -29,9 +29,9 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import VIEW_LIMIT, BadRequest, Busy, NoRoomForView, Unavailable, Unsupported
 from rostra.gateway.api.discovery import catalog as endpoints
 from rostra.gateway.api.discovery.catalog import CatalogReads
-from rostra.gateway.http.answer import StreamedAnswer
 from rostra.gateway.http.compression import GZIP
 from rostra.gateway.http.request import Parameters
+from rostra.gateway.http.response import StreamedResponse
 from rostra.gateway.reads import large_lists, view_warmup
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
@@ -85,16 +85,16 @@ class Gateway:
         request = SimpleNamespace(tail=tail, parameters=parameters, headers={"accept-encoding": encoding}, permissions=permissions)
         prepared = getattr(self.endpoints, name)(request)
         if name == "services":
-            answer = await prepared
+            response = await prepared
         else:
-            answer = await (self.reads.without_views if without_views else self.reads.answer)(prepared)
-        is_streamed = isinstance(answer, StreamedAnswer)
-        body = b"".join([chunk async for chunk in answer.chunks]) if is_streamed else answer.body
+            response = await (self.reads.without_views if without_views else self.reads.answer)(prepared)
+        is_streamed = isinstance(response, StreamedResponse)
+        body = b"".join([chunk async for chunk in response.chunks]) if is_streamed else response.body
         return SimpleNamespace(
-            status=200 if is_streamed else answer.status,
-            headers=[header for header in answer.headers if header != GZIP],
-            index=int(dict(answer.headers)[b"X-Consul-Index"]),
-            body=gzip.decompress(body) if GZIP in answer.headers else body,
+            status=200 if is_streamed else response.status,
+            headers=[header for header in response.headers if header != GZIP],
+            index=int(dict(response.headers)[b"X-Consul-Index"]),
+            body=gzip.decompress(body) if GZIP in response.headers else body,
         )
 
 
@@ -392,8 +392,8 @@ async def test_a_parked_query_is_answered_when_its_view_becomes_too_large(world)
     waiting = await block(world, f"/v1/health/state/any?index={world.hub.apply(instance(1))}")
     index, world.hub.peek = world.hub.apply_all([instance(2), instance(3)]), refuse
     grown.set()
-    answer = await waiting.receive()
-    assert (len(answer.json), answer.index, answer.headers["transfer-encoding"]) == (6, index, "chunked")
+    response = await waiting.receive()
+    assert (len(response.json), response.index, response.headers["transfer-encoding"]) == (6, index, "chunked")
 
 
 async def test_a_stale_filter_on_many_instances_is_served_without_a_catalog_if_its_views_fit(roomy, tight, monkeypatch):

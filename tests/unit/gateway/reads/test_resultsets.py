@@ -1,4 +1,4 @@
-"""The index of an answer: for one read an index names one answer, and whoever holds the answer sleeps."""
+"""The index of a response: for one read an index names one answer, and whoever holds the response sleeps."""
 
 from __future__ import annotations
 
@@ -175,14 +175,14 @@ def test_no_more_bytes_are_kept_than_that_however_many_answers_there_are() -> No
     view = view_at(7, *(node(f"a{number:04}", 3) for number in range(100)))
     body = as_json((view,))
     sets = ResultSets(max_bytes=5 * len(body))
-    answers = [sets.get(key, as_json).refresh((view,)) for key in range(50)]
-    assert sum(each.kept_bytes for each in answers) <= sets.max_bytes
-    assert [each.refresh((view,)).body for each in answers] == [body] * 50
-    for each in answers:
+    responses = [sets.get(key, as_json).refresh((view,)) for key in range(50)]
+    assert sum(each.kept_bytes for each in responses) <= sets.max_bytes
+    assert [each.refresh((view,)).body for each in responses] == [body] * 50
+    for each in responses:
         each.refresh((view,)).formatted_body(True)
         each.keep_compressed(False, body)
         each.keep((False, False, False, 0), EncodedResponse(body, b"", Contact()))
-    assert sum(each.kept_bytes for each in answers) <= sets.max_bytes
+    assert sum(each.kept_bytes for each in responses) <= sets.max_bytes
 
 
 def test_who_waits_for_an_answer_whose_bytes_were_dropped_sleeps_until_it_changes() -> None:

@@ -1,4 +1,4 @@
-"""Filters over thousands of records: the same answers, made in slices between which the loop turns."""
+"""Filters over thousands of records: the same responses, made in slices between which the loop turns."""
 
 from __future__ import annotations
 
@@ -44,8 +44,8 @@ async def test_the_loop_turns_while_a_filter_looks_at_thousands(large: World) ->
             await asyncio.sleep(0)
 
     counting = asyncio.create_task(count())
-    answer = await large.get("/v1/catalog/nodes?filter=Meta.rack==%223%22")
-    assert names(answer.text) == [f"n{number:04}" for number in range(3, NODES, 7)]
+    response = await large.get("/v1/catalog/nodes?filter=Meta.rack==%223%22")
+    assert names(response.text) == [f"n{number:04}" for number in range(3, NODES, 7)]
     ended.set()
     await counting
     assert turns >= NODES // time_slices.CHECK_EVERY
@@ -70,16 +70,16 @@ async def test_answers_in_slices_are_those_of_one_go(large: World, knows: bool, 
     monkeypatch.setattr(slices, "LARGE", 10**9)
     in_one_go = [await by_steps(large.role.listener, query) for query in queries]
     assert in_slices == in_one_go
-    assert fast == [answer.partition(b"\r\n\r\n")[2] for answer in in_one_go]
+    assert fast == [response.partition(b"\r\n\r\n")[2] for response in in_one_go]
 
 
 async def test_answers_are_whole_where_others_push_their_bytes_out(large: World) -> None:
     """No place for two: what one has made is gone by the time that another is done, or while it waits to be compressed."""
-    large.role.reload(Limits(answer_bytes=0), (), read_only=False)
+    large.role.reload(Limits(response_bytes=0), (), read_only=False)
     targets = [f"/v1/catalog/nodes?filter=Meta.rack{sign}{rack}" for rack in range(7) for sign in ("==", "!=")]
-    answers = await asyncio.gather(*(large.get(target, {"Accept-Encoding": coding}) for target in targets for coding in ("", "", "gzip")))
-    for target, answer in zip((target for target in targets for _ in range(3)), answers, strict=True):
-        body = gzip.decompress(answer.body) if answer.headers.get("content-encoding") == "gzip" else answer.body
+    responses = await asyncio.gather(*(large.get(target, {"Accept-Encoding": coding}) for target in targets for coding in ("", "", "gzip")))
+    for target, response in zip((target for target in targets for _ in range(3)), responses, strict=True):
+        body = gzip.decompress(response.body) if response.headers.get("content-encoding") == "gzip" else response.body
         racks = {number for number in range(7) if (number == int(target[-1])) is ("==" in target)}
         assert names(body.decode()) == [f"n{number:04}" for number in range(NODES) if number % 7 in racks], target
 
@@ -97,8 +97,8 @@ async def test_who_comes_after_a_change_gets_an_answer_that_was_begun_after_it(l
     early = asyncio.create_task(large.get(target))
     await until(lambda: any(task.get_name() == "gateway request" for task in asyncio.all_tasks()))
     large.hub.apply(Registration(Node("late", "10.0.0.2", meta={"rack": "new"})))
-    answers = await asyncio.gather(*(large.get(target) for _ in range(5)))
-    assert [names(answer.text) for answer in answers] == [["late"]] * 5
+    responses = await asyncio.gather(*(large.get(target) for _ in range(5)))
+    assert [names(response.text) for response in responses] == [["late"]] * 5
     assert names((await early).text) in ([], ["late"])
 
 

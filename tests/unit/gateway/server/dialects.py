@@ -12,9 +12,9 @@ from functools import partial
 from rostra.common.model.catalog import Check, HealthStatus, Node, Registration, Service
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.errors import RostraError
-from rostra.gateway.http.answer import KEEPS, KEEPS_OLD, Answer, encode, error_answer
 from rostra.gateway.http.compression import compressed
 from rostra.gateway.http.heads import CONTINUE
+from rostra.gateway.http.response import KEEPS, KEEPS_OLD, HttpResponse, encode, error_response
 from rostra.gateway.server.listener import HttpListener
 
 from ..conftest import World
@@ -35,7 +35,7 @@ PARAMETERS = [
         "dc=dc1",
         "dc=dc9",
         "index=0",
-        "index=1&wait=1ms",  # an answer that never changed may be at 1: then it blocks
+        "index=1&wait=1ms",  # a response that never changed may be at 1: then it blocks
         "index=x",
         "wait=1s",
         "wait=1",
@@ -64,7 +64,7 @@ def random_target(rng: random.Random) -> str:
 
 @dataclass(frozen=True)
 class Dialect:
-    """One way to say a request, and what it changes in the answer: what comes before it, and what it says of its connection."""
+    """One way to say a request, and what it changes in the response: what comes before it, and what it says of its connection."""
 
     line: str = "{method} {target} HTTP/1.1"
     headers: tuple[tuple[str, str], ...] = ()
@@ -99,10 +99,10 @@ DIALECTS = [
 async def expected(listener: HttpListener, dialect: Dialect, method: str, target: str, headers: Sequence[tuple[str, str]]) -> bytes:
     """What the steps answer to a request in that dialect."""
     body = b"{}" if dialect.body else b""
-    answer = await by_steps(listener, target, method, (*headers, *dialect.headers), body, dialect.connection)
+    response = await by_steps(listener, target, method, (*headers, *dialect.headers), body, dialect.connection)
     if method == "HEAD":
-        answer = answer[: answer.index(b"\r\n\r\n") + 4]
-    return dialect.before + answer
+        response = response[: response.index(b"\r\n\r\n") + 4]
+    return dialect.before + response
 
 
 async def read_responses(reader: asyncio.StreamReader, count: int) -> list[bytes]:
@@ -130,13 +130,15 @@ async def by_steps(
     head = listener.router.head(method, target.encode(), {name.lower(): value for name, value in reversed(headers)})
     listener.router.prepared.clear()
     try:
-        answer = (
+        response = (
             listener.rules.refusal(method, head.path, "127.0.0.1", head.headers, is_tls=False)
             or await listener.router.answer_without_route(head)
             or await listener.guard.act_for(head.route, head.request(body, "127.0.0.1"), partial(listener.router.answer, head))
         )
     except RostraError as error:
-        answer = error_answer(error)
+        response = error_response(error)
     if "accept-encoding" in head.headers:
-        answer = await compressed(answer)
-    return DATE.sub(b"", encode(Answer(answer.status, (*answer.headers, *listener.rules.headers), answer.body), b"now", connection))
+        response = await compressed(response)
+    return DATE.sub(
+        b"", encode(HttpResponse(response.status, (*response.headers, *listener.rules.headers), response.body), b"now", connection)
+    )

@@ -1,4 +1,4 @@
-"""No input makes the gateway fail: whatever a client sends, the answer is 2xx, 3xx or 4xx, and comes."""
+"""No input makes the gateway fail: whatever a client sends, the response is 2xx, 3xx or 4xx, and comes."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ async def test_no_body_makes_it_fail(world: World, seed: int, monkeypatch: pytes
             if rng.random() < 0.1:
                 encoded = encoded[: rng.randrange(len(encoded) + 1)] + bytes([rng.randrange(256)])
             connection.send(route.method, route.prefix + ("x" if route.path != route.prefix else ""), encoded)
-            answer = await connection.receive()
+            response = await connection.receive()
             # Consul's status for refusals of sessions and queries, and for an unknown datacenter, is 500 too.
-            refused = answer.text == "No path to datacenter" or route.path.startswith(("/v1/session/create", "/v1/query"))
-            assert answer.status < 500 or (refused and answer.text != "internal error"), (route.path, encoded, answer.text)
+            refused = response.text == "No path to datacenter" or route.path.startswith(("/v1/session/create", "/v1/query"))
+            assert response.status < 500 or (refused and response.text != "internal error"), (route.path, encoded, response.text)
 
 
 @pytest.mark.small_tables
@@ -92,7 +92,7 @@ async def test_no_target_makes_it_fail(world: World, seed: int) -> None:
         if "index=1" in query or "index=9" in query or "hash=" in query:
             query += "&wait=1ms"
         connection.send("GET", f"{route.prefix}{tail}{route.ending}?{query}")
-        answer = await connection.receive()
+        response = await connection.receive()
         shows_health, refuses_ids = "health" in route.path, route.path.startswith(("/v1/session/info/", "/v1/query/{query}"))
-        assert answer.status < 500 or shows_health or refuses_ids, (route.path, tail, query, answer.text)
-        assert answer.text != "internal error", (route.path, tail, query)
+        assert response.status < 500 or shows_health or refuses_ids, (route.path, tail, query, response.text)
+        assert response.text != "internal error", (route.path, tail, query)

@@ -37,23 +37,23 @@ async def started(**settings: object) -> World:
     ],
 )
 async def test_a_wrong_method_is_405_and_says_which_are_right(world: World, method: str, path: str, allow: str) -> None:
-    answer = await world.ask(method, path, head_only=method == "HEAD")
-    assert (answer.status, answer.headers["allow"]) == (405, allow)
-    assert method == "HEAD" or answer.text == f"method {method} not allowed"
+    response = await world.ask(method, path, head_only=method == "HEAD")
+    assert (response.status, response.headers["allow"]) == (405, allow)
+    assert method == "HEAD" or response.text == f"method {method} not allowed"
 
 
 @pytest.mark.ci
 async def test_options_is_answered_with_the_methods(world: World) -> None:
-    answer = await world.ask("OPTIONS", "/v1/catalog/register")
-    assert (answer.status, answer.headers["allow"], answer.body) == (200, "OPTIONS,PUT", b"")
+    response = await world.ask("OPTIONS", "/v1/catalog/register")
+    assert (response.status, response.headers["allow"], response.body) == (200, "OPTIONS,PUT", b"")
     assert (await world.ask("OPTIONS", "/v1/nope")).status == 404
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/nope", "/nope", "/v1", "/v1/", "/v1/catalog/nodes/", "/V1/catalog/nodes", "/v1/catalog/nodes%0A"])
 async def test_unknown_paths_are_404_without_a_word(world: World, path: str) -> None:
-    answer = await world.get(path)
-    assert (answer.status, answer.body) == (404, b"")
+    response = await world.get(path)
+    assert (response.status, response.body) == (404, b"")
 
 
 @pytest.mark.ci
@@ -61,16 +61,16 @@ async def test_unknown_paths_are_404_without_a_word(world: World, path: str) -> 
                                   "/v1/partition/a", "/v1/partitions", "/debug/pprof/heap"])  # fmt: skip
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
 async def test_paths_that_are_not_served_yet_are_501_and_never_404(world: World, method: str, path: str) -> None:
-    answer = await world.ask(method, path)
-    assert answer.status == 501
-    assert f"{path} is not served" in answer.text
+    response = await world.ask(method, path)
+    assert response.status == 501
+    assert f"{path} is not served" in response.text
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/acl/tokens", "/v1/acl/token/self", "/v1/acl/bootstrap", "/v1/agent/token/default"])
 async def test_acl_paths_say_that_there_is_no_acl(world: World, path: str) -> None:
-    answer = await world.get(path)
-    assert (answer.status, answer.text) == (401, "ACL support disabled")
+    response = await world.get(path)
+    assert (response.status, response.text) == (401, "ACL support disabled")
 
 
 @pytest.mark.ci
@@ -85,8 +85,8 @@ async def test_acl_paths_say_that_there_is_no_acl(world: World, path: str) -> No
     ],
 )
 async def test_paths_are_sent_to_where_they_mean(world: World, path: str, location: str) -> None:
-    answer = await world.get(path)
-    assert (answer.status, answer.headers["location"]) == (301, location)
+    response = await world.get(path)
+    assert (response.status, response.headers["location"]) == (301, location)
 
 
 ELSEWHERE: list[str | dict[str, str]] = ["?partition=x", "?peer=x", "?sg=x", "?sameness-group=x", {"X-Consul-Partition": "x"}]
@@ -99,8 +99,8 @@ async def test_what_selects_another_set_of_services_is_refused_and_never_answere
     world.hub.register("n1", "web")
     for asked in ELSEWHERE:
         query, headers = (asked, None) if isinstance(asked, str) else ("", asked)
-        answer = await world.get(f"/v1/{path}{query}", headers)
-        assert (answer.status, "Bad request: Invalid" in answer.text) == (400, True), asked
+        response = await world.get(f"/v1/{path}{query}", headers)
+        assert (response.status, "Bad request: Invalid" in response.text) == (400, True), asked
     for query in ("?partition=&peer=&sg=", "?partition=default"):
         assert (await world.get(f"/v1/{path}{query}", {"X-Consul-Partition": "default"})).status in (200, 404)
 
@@ -352,8 +352,8 @@ async def test_http_1_0_and_connection_close_are_answered_and_closed(world: Worl
         for head in (b"GET " + path + b" HTTP/1.0\r\n\r\n", b"GET " + path + b" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"):
             connection = await world.connect()
             connection.writer.write(head)
-            answer = await connection.receive()
-            assert (answer.status, answer.headers["connection"]) == (200, "close")
+            response = await connection.receive()
+            assert (response.status, response.headers["connection"]) == (200, "close")
             assert await connection.closed()
 
 
@@ -372,8 +372,8 @@ async def test_who_asks_on_a_kept_connection_while_the_listener_closes_is_answer
     await until(lambda: world.role.listener.is_closing)
     for connection, (method, path, data) in zip(connections, asked, strict=True):
         connection.send(method, path, data)
-        answer = await connection.receive()
-        assert (answer.status, answer.headers["connection"]) == (200, "close")
+        response = await connection.receive()
+        assert (response.status, response.headers["connection"]) == (200, "close")
         assert await connection.closed()
         connection.writer.close()
     await asyncio.wait_for(stopping, 50)
@@ -391,8 +391,8 @@ async def test_a_write_under_way_is_answered_before_the_listener_shuts(world: Wo
         await asyncio.sleep(0)
     (tell,) = world.hub.told
     tell(7)
-    answer = await connection.receive()
-    assert (answer.status, answer.text, answer.headers["connection"]) == (200, "true", "close")
+    response = await connection.receive()
+    assert (response.status, response.text, response.headers["connection"]) == (200, "true", "close")
     await stopping
 
 
@@ -406,8 +406,8 @@ async def test_a_write_that_outlasts_the_listener_is_told_that_its_outcome_is_un
     connection.send("PUT", "/v1/kv/k", b"v")
     await until(lambda: bool(world.hub.told))
     await world.role.stop()
-    answer = await connection.receive()
-    assert (answer.status, "may or may not have been applied" in answer.text) == (500, True)
+    response = await connection.receive()
+    assert (response.status, "may or may not have been applied" in response.text) == (500, True)
 
 
 @pytest.mark.ci

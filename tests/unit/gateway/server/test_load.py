@@ -1,4 +1,4 @@
-"""What one client can cost: long lists in requests, long answers, answers without a reader, and request rates."""
+"""What one client can cost: long lists in requests, long responses, answers without a reader, and request rates."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ TOO_LONG = {
 async def test_a_long_list_is_refused_by_name_before_it_is_converted(world: World, refusal: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(bodies, "_decode_usual")
     path, body = TOO_LONG[refusal]
-    answer = await world.put(path, json.dumps(body))
-    assert (answer.status, answer.text[: len(refusal)]) == (413, refusal)
+    response = await world.put(path, json.dumps(body))
+    assert (response.status, response.text[: len(refusal)]) == (413, refusal)
 
 
 async def test_the_longest_list_and_any_number_of_commas_in_a_text_are_taken(world: World) -> None:
@@ -72,7 +72,7 @@ async def test_long_bodies_and_renderings_wait_for_their_turn_and_short_requests
         assert (await world.put("/v1/kv/a", bytes(5000))).status == 200
     assert not any(task.done() for task in long)
     rests[0]()
-    assert [answer.status for answer in await asyncio.gather(*long)] == [200] * 3
+    assert [response.status for response in await asyncio.gather(*long)] == [200] * 3
 
 
 @pytest.mark.ci
@@ -92,8 +92,8 @@ async def test_a_long_body_is_converted_within_its_slice(world: World, method: s
     connections = [await world.connect() for _ in range(20)]
     for connection in connections:
         connection.send(method, f"/v1/{path}", b"{}".ljust(2000))
-    answers = asyncio.gather(*(connection.receive() for connection in connections))
-    while not answers.done():
+    responses = asyncio.gather(*(connection.receive() for connection in connections))
+    while not responses.done():
         turn += 1
         await asyncio.sleep(0)
     assert len(turns) == len(set(turns)) == 20
@@ -122,9 +122,9 @@ async def test_a_read_ends_if_its_client_has_closed_and_not_if_it_only_sends_no_
         connection.writer.write_eof()
         early = await connection.reader.readexactly(3)
         go_on.set()
-        answer = early + await connection.reader.read()
-        assert answer.startswith(b"HTTP/1.1 200 OK\r\n")
-        assert answer.endswith(b'\r\n\r\n["a"]')
+        response = early + await connection.reader.read()
+        assert response.startswith(b"HTTP/1.1 200 OK\r\n")
+        assert response.endswith(b'\r\n\r\n["a"]')
     else:
         connection.writer.close()
         await until(lambda: ends == ["cancelled"])
@@ -205,5 +205,5 @@ async def test_a_refused_client_that_waits_to_send_its_body_is_told_and_closed(w
     await world.get("/v1/kv/a")
     connection = await world.connect()
     connection.send("PUT", "/v1/kv/a", headers={"Expect": "100-continue", "Content-Length": "5"})
-    answer = await connection.receive()
-    assert (answer.status, answer.text, answer.headers["connection"]) == (429, "RPC rate limit exceeded", "close")
+    response = await connection.receive()
+    assert (response.status, response.text, response.headers["connection"]) == (429, "RPC rate limit exceeded", "close")

@@ -37,8 +37,8 @@ async def test_long_queries_share_a_limit_that_usual_ones_do_not_have(
         connection.send("GET", f"{target}index=999", headers=headers)
     await until(lambda: world.blocked == 2)
     refused.send("GET", f"{target}index=999", headers=headers)
-    answer = await refused.receive()
-    assert (answer.status, answer.text) == (429, long_queries.TOO_LONG)
+    response = await refused.receive()
+    assert (response.status, response.text) == (429, long_queries.TOO_LONG)
     usual.send("GET", "/v1/health/service/web?index=999")
     await until(lambda: world.blocked == 3)
     for connection in (answered, gone):

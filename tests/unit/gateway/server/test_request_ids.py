@@ -1,4 +1,4 @@
-"""``X-Request-Id`` is in the answer to its own request, whatever way that takes, and in no other."""
+"""``X-Request-Id`` is in the response to its own request, whatever way that takes, and in no other."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ async def test_the_answer_differs_only_by_the_id(world: World) -> None:
     fill(world)
     connection = await world.connect()
     for method, target, body in REQUESTS:
-        answers = []
+        responses = []
         for headers in ({}, {"X-Request-Id": "a"}, {"X-Request-Id": "a"}, {"traceparent": f"00-{TRACE}-00f067aa0ba902b7-01"}, {}):
             connection.send(method, target, body, headers)
-            answers.append(await connection.receive())
-        assert [answer.headers.get("x-request-id") for answer in answers] == [None, "a", "a", TRACE, None], target
-        assert len({(answer.status, answer.body) for answer in answers}) == 1, target
+            responses.append(await connection.receive())
+        assert [response.headers.get("x-request-id") for response in responses] == [None, "a", "a", TRACE, None], target
+        assert len({(response.status, response.body) for response in responses}) == 1, target
 
 
 async def test_blocking_queries_that_share_an_answer_keep_their_ids(world: World) -> None:
@@ -53,15 +53,15 @@ async def test_blocking_queries_that_share_an_answer_keep_their_ids(world: World
 
 
 async def test_a_refusal_before_the_body_has_the_id(world: World) -> None:
-    answer = await world.put("/v1/kv/a", headers={"X-Request-Id": "a", "Content-Length": "999999999"})
-    assert (answer.status, answer.headers["x-request-id"]) == (413, "a")
+    response = await world.put("/v1/kv/a", headers={"X-Request-Id": "a", "Content-Length": "999999999"})
+    assert (response.status, response.headers["x-request-id"]) == (413, "a")
 
 
 async def test_invalid_headers_fail_no_request_and_are_not_repeated(world: World, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG, "rostra")
-    answer = await world.put("/v1/kv/a", "1", {"X-Request-Id": "<evil> ä", "traceparent": "evil"})
-    assert answer.status == 200
-    made = answer.headers["x-request-id"]
+    response = await world.put("/v1/kv/a", "1", {"X-Request-Id": "<evil> ä", "traceparent": "evil"})
+    assert response.status == 200
+    made = response.headers["x-request-id"]
     assert re.fullmatch("[0-9a-f]{32}", made)
     await until(lambda: any(record.message == "request finished" and vars(record)["x_request_id"] == made for record in caplog.records))
     assert "evil" not in str([vars(record) for record in caplog.records])

@@ -23,11 +23,11 @@ TARGETS = [
 
 
 async def ask_all(world: World) -> list[int]:
-    """In one piece, on one connection; the statuses of the answers."""
+    """In one piece, on one connection; the statuses of the responses."""
     connection = await world.connect()
     connection.writer.write(b"".join(f"{method} {target} HTTP/1.1\r\nHost: test\r\n\r\n".encode() for method, target, _ in TARGETS))
-    answers = await read_responses(connection.reader, len(TARGETS))
-    return [int(answer[9:12]) for answer in answers]
+    responses = await read_responses(connection.reader, len(TARGETS))
+    return [int(response[9:12]) for response in responses]
 
 
 async def test_each_request_is_a_line_at_level_debug(world: World, caplog: pytest.LogCaptureFixture) -> None:

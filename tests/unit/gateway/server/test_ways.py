@@ -66,22 +66,22 @@ async def test_a_write_is_answered_the_same_with_and_without_shortcuts(world: Wo
             if body in (b"", b"{}") and bool(dialect.body) is bool(body):
                 request = dialect.says("PUT", target, [("Host", "test")])
                 connection.writer.write(request)
-                (answer,) = await read_responses(connection.reader, 1)
-                assert answer == await expected(world.role.listener, dialect, "PUT", target, [("Host", "test")]), request
+                (response,) = await read_responses(connection.reader, 1)
+                assert response == await expected(world.role.listener, dialect, "PUT", target, [("Host", "test")]), request
         for more in SENDERS:
             headers = [("Host", "test"), *more]
             lines = "".join(f"{name}: {value}\r\n" for name, value in headers)
             request = f"PUT {target} HTTP/1.1\r\n{lines}Content-Length: {len(body)}\r\n\r\n".encode() + body
             connection.writer.write(request)
-            (answer,) = await read_responses(connection.reader, 1)
-            assert answer == await by_steps(world.role.listener, target, "PUT", headers, body), request
+            (response,) = await read_responses(connection.reader, 1)
+            assert response == await by_steps(world.role.listener, target, "PUT", headers, body), request
             for byte in request:  # torn, and behind another that is under way
                 connection.writer.write(bytes((byte,)))
                 await asyncio.sleep(0)
             connection.writer.write(request)
-            assert await read_responses(connection.reader, 2) == [answer, answer], request
+            assert await read_responses(connection.reader, 2) == [response, response], request
             connection.writer.write(request)
-            assert await read_responses(connection.reader, 1) == [answer], "with known headers"
+            assert await read_responses(connection.reader, 1) == [response], "with known headers"
 
 
 async def test_a_write_with_known_headers_has_its_own_path_and_body(world: World) -> None:
@@ -89,8 +89,8 @@ async def test_a_write_with_known_headers_has_its_own_path_and_body(world: World
     for number in range(20):
         request = b"PUT /v1/kv/key-%02d?flags=%d HTTP/1.1\r\nHost: test\r\nContent-Length: 2\r\n\r\n%02d" % (number, number, number)
         connection.writer.write(request)
-        (answer,) = await read_responses(connection.reader, 1)
-        assert answer.startswith(b"HTTP/1.1 200")
+        (response,) = await read_responses(connection.reader, 1)
+        assert response.startswith(b"HTTP/1.1 200")
         assert world.hub.commands[-1] == KeyOperation(KeyVerb.SET, b"key-%02d" % number, b"%02d" % number, number)
 
 

@@ -1,7 +1,7 @@
 """Clients of every temper at once, over raw sockets: whatever the others do, each gets byte for byte what the plain steps say.
 
 Some send one request at a time, some many at once, some in pieces; some read slowly, with small buffers on both sides; some vanish in the
-middle of a request or of an answer. Requests are random: reads of the catalog on both ways, blocking ones that time out, other methods,
+middle of a request or of a response. Requests are random: reads of the catalog on both ways, blocking ones that time out, other methods,
 what is refused. Everything follows from the seed.
 """
 
@@ -34,12 +34,12 @@ class Request:
     """One request, and what the plain steps answer."""
 
     sent: bytes
-    answer: bytes
+    response: bytes
 
 
 @pytest.fixture
 async def world() -> AsyncIterator[World]:
-    """With little room for answers that are not taken: a slow reader is felt soon."""
+    """With little room for responses that are not taken: a slow reader is felt soon."""
     world = World()
     await world.start(GatewaySettings(limits=Limits(write_buffer_bytes=2048)))
     fill(world)
@@ -53,16 +53,16 @@ async def random_request(world: World, rng: random.Random) -> Request:
     method = rng.choice(["GET"] * 12 + ["HEAD", "OPTIONS", "DELETE", "POST"])
     target = rng.choice([random_target(rng), random_target(rng), "/v1/health/service/big?stale", "/v1/catalog/nodes"])
     if method == "DELETE" and target.startswith("/v1/kv/"):
-        method = "GET"  # the index in the answer to a write is new each time
+        method = "GET"  # the index in the response to a write is new each time
     if rng.random() < 0.15:
         target = f"/v1/catalog/services?index={world.hub.state.applied_index}&wait=2ms"
     headers = [("Host", "test")] + ([("Accept-Encoding", "gzip")] if rng.random() < 0.3 else [])
     dialect = rng.choice([DIALECTS[0], rng.choice(DIALECTS)])
-    answer = await expected(world.role.listener, dialect, method, target, headers)
-    return Request(dialect.says(method, target, headers), answer)
+    response = await expected(world.role.listener, dialect, method, target, headers)
+    return Request(dialect.says(method, target, headers), response)
 
 
-async def read_answer(reader: asyncio.StreamReader, *, is_head: bool) -> bytes:
+async def read_response(reader: asyncio.StreamReader, *, is_head: bool) -> bytes:
     before = b""
     while (head := await reader.readuntil(b"\r\n\r\n")) == CONTINUE:
         before += head
@@ -72,7 +72,7 @@ async def read_answer(reader: asyncio.StreamReader, *, is_head: bool) -> bytes:
 
 
 class Client:
-    """``run`` sends all requests its way, and compares every answer."""
+    """``run`` sends all requests its way, and compares every response."""
 
     def __init__(self, world: World, rng: random.Random, requests: list[Request]) -> None:
         self._world = world
@@ -96,7 +96,7 @@ class Client:
             if slowly:
                 for _ in range(self._rng.randrange(30)):
                     await asyncio.sleep(0)
-            assert await read_answer(self._reader, is_head=request.sent.lstrip().startswith(b"HEAD")) == request.answer, request.sent
+            assert await read_response(self._reader, is_head=request.sent.lstrip().startswith(b"HEAD")) == request.response, request.sent
             self.compared += 1
         self._writer.close()
 
@@ -107,8 +107,8 @@ class Client:
             case "patient":
                 for request in self._requests:
                     self._writer.write(request.sent)
-                    answer = await read_answer(self._reader, is_head=request.sent.lstrip().startswith(b"HEAD"))
-                    assert answer == request.answer, request.sent
+                    response = await read_response(self._reader, is_head=request.sent.lstrip().startswith(b"HEAD"))
+                    assert response == request.response, request.sent
                     self.compared += 1
                 self._writer.close()
             case "pipelined" | "slow":

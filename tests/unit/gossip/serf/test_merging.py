@@ -77,8 +77,8 @@ def member() -> Member:
 @pytest.mark.ci
 def test_one_call_into_the_core_takes_in_a_bounded_number_of_ten_thousand_rows(member: Member) -> None:
     remote = push_pull(map(row, range(10_000)), names=10_000)
-    answer = member.core.receive_stream(remote, NOW)
-    assert answer is not None
+    response = member.core.receive_stream(remote, NOW)
+    assert response is not None
     known = [len(member.core.membership.nodes)]
     while member.turn():
         known.append(len(member.core.membership.nodes))
@@ -106,7 +106,7 @@ def test_between_two_turns_a_ping_is_answered(member: Member) -> None:
 @pytest.mark.ci
 def test_a_join_is_done_when_the_last_row_is_in_and_not_before(member: Member) -> None:
     exchange = member.core.join(HOME, NOW)
-    member.core.on_stream_answer(exchange, push_pull(map(row, range(2000))), NOW)
+    member.core.on_stream_response(exchange, push_pull(map(row, range(2000))), NOW)
     events = member.core.take().events
     assert not any(isinstance(event, ExchangeDone) for event in events)
     assert not member.core.is_settled
@@ -175,7 +175,7 @@ def test_a_suspicion_that_both_have_is_not_skipped_it_is_confirmed(member: Membe
 def test_a_pool_that_speaks_another_version_changes_nothing_however_late_its_row_comes(member: Member) -> None:
     foreign = row(10_000, versions=bytes((1, 5, 2, 2, 3, 3)))
     exchange = member.core.join(HOME, NOW)
-    member.core.on_stream_answer(exchange, push_pull([*map(row, range(3000)), foreign], names=3000), NOW)
+    member.core.on_stream_response(exchange, push_pull([*map(row, range(3000)), foreign], names=3000), NOW)
     member.finish()
     assert list(member.core.membership.nodes) == ["alpha"]
     assert member.core.refused == {Reason.BAD_VERSIONS: 1}
@@ -185,9 +185,9 @@ def test_a_pool_that_speaks_another_version_changes_nothing_however_late_its_row
 def test_more_push_pulls_than_can_wait_are_refused(member: Member) -> None:
     remote = PushPull(join=False, rows=tuple(map(row, range(1000))), user_state=bytes(20 * 1024 * 1024))
     exchange = member.core.join(HOME, NOW)
-    answers = [member.core.receive_stream(remote, NOW) for _ in range(6)]
-    member.core.on_stream_answer(exchange, remote, NOW)
-    assert [answer is not None for answer in answers] == [True, True, True, False, False, False]
+    responses = [member.core.receive_stream(remote, NOW) for _ in range(6)]
+    member.core.on_stream_response(exchange, remote, NOW)
+    assert [response is not None for response in responses] == [True, True, True, False, False, False]
     assert member.core.refused[Reason.QUEUE_FULL] == 4
     assert [event.error for event in member.core.take().events if isinstance(event, ExchangeDone)] == ["too many push-pulls at once"]
     member.finish()
@@ -240,9 +240,9 @@ def check_kept(core: Core) -> None:
 
 
 def decode_stream_state(core: Core) -> SerfState:
-    answer = core.receive_stream(push_pull([]), NOW)
-    assert answer is not None
-    message = decode_stream(answer)
+    response = core.receive_stream(push_pull([]), NOW)
+    assert response is not None
+    message = decode_stream(response)
     assert isinstance(message, PushPull)
     return decode_serf_state(message.user_state)
 

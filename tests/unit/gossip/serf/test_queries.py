@@ -189,10 +189,10 @@ class TestAsking:
     def test_each_member_counts_once_and_the_end_comes(self, bench: Bench) -> None:
         key = bench.ask(QueryRequest("load", wants_acks=True, timeout_s=2.0), 10.0)
         ack = QueryResponse(ltime=key[0], query_id=key[1], responder="third", flags=1)
-        answer = QueryResponse(ltime=key[0], query_id=key[1], responder="third", flags=0, payload=b"x")
+        response = QueryResponse(ltime=key[0], query_id=key[1], responder="third", flags=0, payload=b"x")
         assert bench.hear(ack) == [QueryAcked(key, "third")]
-        assert bench.hear(answer) == [QueryAnswered(key, "third", b"x")]
-        assert bench.hear(ack) == bench.hear(answer) == []
+        assert bench.hear(response) == [QueryAnswered(key, "third", b"x")]
+        assert bench.hear(ack) == bench.hear(response) == []
         assert bench.deadline == 12.0
         bench.tick(12.0)
         assert bench.take_events() == [QueryClosed(key)]
@@ -218,9 +218,9 @@ class TestKeys:
         bench.hear(query(f"_serf_{name}", payload=encode_serf(KeyRequest(key=key)), query_id=random.getrandbits(31)))
         ((_, response),) = bench.sent()
         assert isinstance(response, QueryResponse)
-        answer = decode_query_payload(response.payload)
-        assert isinstance(answer, KeyResponse)
-        return answer
+        reply = decode_query_payload(response.payload)
+        assert isinstance(reply, KeyResponse)
+        return reply
 
     def test_keys_are_installed_used_removed_and_listed(self) -> None:
         ring = Keyring([KEY])
@@ -240,18 +240,18 @@ class TestKeys:
     @pytest.mark.parametrize(("name", "key"), [("use-key", bytes(16)), ("remove-key", KEY), ("install-key", b"short")])
     def test_what_cannot_be_done_is_answered_with_why_not(self, name: str, key: bytes) -> None:
         bench = Bench(Keyring([KEY]))
-        answer = self.request(bench, name, key)
-        assert not answer.result
-        assert answer.message
+        response = self.request(bench, name, key)
+        assert not response.result
+        assert response.message
 
     def test_without_a_keyring_the_answer_is_no(self, bench: Bench) -> None:
         assert not self.request(bench, "list-keys").result
 
     def test_a_list_too_long_for_an_answer_is_cut_and_says_so(self) -> None:
         bench = Bench(Keyring([bytes((number,)) * 32 for number in range(40)]))
-        answer = self.request(bench, "list-keys")
-        assert len(answer.keys) == 16
-        assert "16 of 40" in answer.message
+        response = self.request(bench, "list-keys")
+        assert len(response.keys) == 16
+        assert "16 of 40" in response.message
 
 
 class TestNames:

@@ -177,9 +177,9 @@ class TestEncryption:
         with pytest.raises(WireError) as refusal:
             StreamDecoder(envelope(keyring=False), dialled=True).feed(envelope().seal_stream(NACK, dialled=True))
         assert refusal.value.reason is Reason.ENCRYPTED
-        answer = target.core.refuse_stream(refusal.value)
-        assert answer is not None
-        assert answer[:1] == b"\x09"
+        response = target.core.refuse_stream(refusal.value)
+        assert response is not None
+        assert response[:1] == b"\x09"
 
     def test_a_frame_larger_than_the_limit_is_refused_before_it_is_read(self) -> None:
         header = b"\x0a" + struct.pack(">I", limits.FRAME_BYTES + 1)

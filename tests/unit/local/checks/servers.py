@@ -37,14 +37,14 @@ async def serving(handler: Handler, host: str = "127.0.0.1", port: int = 0, **op
 
 
 @contextlib.asynccontextmanager
-async def answering(answer: bytes | Callable[[bytes], bytes], *, then_hangs: bool = False, **options: Any) -> AsyncIterator[int]:
-    """An HTTP server that sends ``answer`` to every request, and hangs up unless it hangs."""
+async def answering(response: bytes | Callable[[bytes], bytes], *, then_hangs: bool = False, **options: Any) -> AsyncIterator[int]:
+    """An HTTP server that sends ``response`` to every request, and hangs up unless it hangs."""
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await reader.readuntil(b"\r\n\r\n")
         size = next((int(line.split(b":")[1]) for line in head.split(b"\r\n") if line.lower().startswith(b"content-length:")), 0)
         request = head + await reader.readexactly(size)
-        writer.write(answer(request) if callable(answer) else answer)
+        writer.write(response(request) if callable(response) else response)
         await writer.drain()
         if then_hangs:
             await reader.read()

@@ -184,8 +184,8 @@ async def test_of_several_addresses_that_fail_the_first_is_told(monkeypatch: pyt
 class Udp(asyncio.DatagramProtocol):
     """Answers, or not."""
 
-    def __init__(self, answer: bytes) -> None:
-        self.answer = answer
+    def __init__(self, response: bytes) -> None:
+        self.response = response
         self.seen: list[bytes] = []
 
     def connection_made(self, transport: Any) -> None:
@@ -193,17 +193,17 @@ class Udp(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
         self.seen.append(data)
-        if self.answer:
-            self.transport.sendto(self.answer, addr)
+        if self.response:
+            self.transport.sendto(self.response, addr)
 
 
 async def udp(address: str, timeout_s: float = 30.0) -> Outcome:
     return await UdpCheck(CheckDefinition(udp=address, timeout_s=timeout_s), Dialer()).run()
 
 
-@pytest.mark.parametrize(("answer", "timeout_s"), [(b"any", 60.0), (b"", 0.05)])
-async def test_udp_passes_on_any_answer_and_on_none(answer: bytes, timeout_s: float) -> None:
-    transport, protocol = await asyncio.get_running_loop().create_datagram_endpoint(lambda: Udp(answer), local_addr=("127.0.0.1", 0))
+@pytest.mark.parametrize(("response", "timeout_s"), [(b"any", 60.0), (b"", 0.05)])
+async def test_udp_passes_on_any_answer_and_on_none(response: bytes, timeout_s: float) -> None:
+    transport, protocol = await asyncio.get_running_loop().create_datagram_endpoint(lambda: Udp(response), local_addr=("127.0.0.1", 0))
     try:
         port = transport.get_extra_info("sockname")[1]
         async with asyncio.timeout(30.0):

@@ -42,7 +42,7 @@ async def test_the_status_decides(line: str, status: HealthStatus) -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "body"),
+    ("response", "body"),
     [
         (b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", "hello"),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", "hello"),
@@ -53,8 +53,8 @@ async def test_the_status_decides(line: str, status: HealthStatus) -> None:
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\nnonsense", "he"),
     ],
 )
-async def test_the_body_is_shown_as_far_as_it_came(answer: bytes, body: str) -> None:
-    async with answering(answer) as port:
+async def test_the_body_is_shown_as_far_as_it_came(response: bytes, body: str) -> None:
+    async with answering(response) as port:
         outcome = await check(f"http://127.0.0.1:{port}/")
         assert outcome == Outcome(PASSING, f"HTTP GET http://127.0.0.1:{port}/: 200 OK Output: {body}")
 
@@ -88,10 +88,10 @@ async def test_the_end_of_a_long_body_is_kept_and_an_endless_one_is_not_read_to_
 
 
 @pytest.mark.parametrize(
-    "answer", [b"", b"hello there\r\n\r\n", b"HTTP/1.1 200 OK\r\nContent-Le", b"HTTP/1.1 200 OK\r\nA: " + b"x" * (2 << 20)]
+    "response", [b"", b"hello there\r\n\r\n", b"HTTP/1.1 200 OK\r\nContent-Le", b"HTTP/1.1 200 OK\r\nA: " + b"x" * (2 << 20)]
 )
-async def test_what_is_no_response_is_critical(answer: bytes) -> None:
-    async with answering(answer) as port:
+async def test_what_is_no_response_is_critical(response: bytes) -> None:
+    async with answering(response) as port:
         outcome = await check(f"http://127.0.0.1:{port}/")
         assert outcome.status is CRITICAL
         assert outcome.output.startswith(f'Get "http://127.0.0.1:{port}/": ')
@@ -127,7 +127,7 @@ async def test_a_head_is_understood_wherever_the_network_cuts_it() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "shown"),
+    ("response", "shown"),
     [
         (b"SSH-2.0-OpenSSH\r\n", "SSH-2.0-OpenSSH"),
         (b"\x00\x00\x06\x04\x00", r"\x00\x00\x06\x04\x00"),
@@ -136,8 +136,8 @@ async def test_a_head_is_understood_wherever_the_network_cuts_it() -> None:
         (b"HTTP/1.1 2000 OK\r\n\r\n", "HTTP/1.1 2000 OK"),
     ],
 )
-async def test_what_is_no_http_is_shown_at_once(answer: bytes, shown: str) -> None:
-    async with answering(answer, then_hangs=True) as port:
+async def test_what_is_no_http_is_shown_at_once(response: bytes, shown: str) -> None:
+    async with answering(response, then_hangs=True) as port:
         outcome = await check(f"http://127.0.0.1:{port}/")
         assert outcome == Outcome(CRITICAL, f'Get "http://127.0.0.1:{port}/": malformed HTTP response "{shown}"')
 
@@ -204,7 +204,7 @@ async def test_a_request_that_may_have_a_body_says_its_length_once_even_if_it_ha
 
 
 async def test_a_proxy_of_the_environment_is_not_asked(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its answer would tell how the proxy fares."""
+    """Its response would tell how the proxy fares."""
     with closed_port() as nobody:
         for name in ("HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "ALL_PROXY"):
             monkeypatch.setenv(name, f"http://127.0.0.1:{nobody}")

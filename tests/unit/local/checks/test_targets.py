@@ -84,8 +84,8 @@ async def test_gzip_is_asked_for_as_by_consul(definition: dict[str, Any], asked:
 )
 async def test_a_compressed_page_is_shown_as_text(body: bytes, shown: str) -> None:
     chunks = b"".join(b"1\r\n%c\r\n" % byte for byte in body) + b"0\r\n\r\n"
-    for answer in (GZIP + body, GZIP[:-2] + b"Transfer-Encoding: chunked\r\n\r\n" + chunks):
-        async with answering(answer) as port:
+    for response in (GZIP + body, GZIP[:-2] + b"Transfer-Encoding: chunked\r\n\r\n" + chunks):
+        async with answering(response) as port:
             assert await check(port) == Outcome(HealthStatus.PASSING, f"HTTP GET http://127.0.0.1:{port}/: 200 OK Output: {shown}")
 
 

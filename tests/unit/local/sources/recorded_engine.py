@@ -36,10 +36,10 @@ class RecordedEngine:
     def __init__(self) -> None:
         self.containers: dict[str, dict[str, Any]] = {}
         self.statuses: dict[str, int] = {}
-        """Failures, by path. 0: no answer."""
-        self.may_answer = asyncio.Event()
+        """Failures, by path. 0: no response."""
+        self.may_response = asyncio.Event()
         """While it is clear, finished answers are held back."""
-        self.may_answer.set()
+        self.may_response.set()
         self.asked: list[str] = []
         self.streams: set[asyncio.StreamWriter] = set()
 
@@ -77,7 +77,7 @@ class RecordedEngine:
             elif self.statuses.get(path) != 0:
                 found = self._list() if path == "/containers/json" else self.containers.get(path.split("/")[2])
                 status, body = self.statuses.get(path, 404 if found is None else 200), json.dumps(found).encode()
-                await self.may_answer.wait()
+                await self.may_response.wait()
                 writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body))
             await reader.read()
         finally:

@@ -1,11 +1,11 @@
-"""From an inspected container to its instances, with answers recorded from Podman."""
+"""From an inspected container to its instances, with responses recorded from Podman."""
 
 from __future__ import annotations
 
 import pytest
 
 from rostra.common.model.catalog import CheckDefinition, HealthStatus, Service
-from rostra.local.sources.container_answers import Surroundings
+from rostra.local.sources.container_responses import Surroundings
 from rostra.local.sources.feed import Group
 
 from .mapping import HERE, decoded, mapped
@@ -59,16 +59,16 @@ def test_the_hosts_network_gives_the_exposed_ports_and_those_that_a_label_names(
 
 
 def test_dockers_two_bindings_of_a_port_are_one_instance_and_the_image_gives_the_name() -> None:
-    answer = recorded("web", {"SERVICE_NAME": ""})
-    answer["Config"]["Image"] = "images.example:5000/shop/cart:1.2@sha256:00"
-    answer["NetworkSettings"]["Ports"]["80/tcp"] = [{"HostIp": "::", "HostPort": "2"}, {"HostIp": "0.0.0.0", "HostPort": "1"}]
-    assert places(mapped(answer, takes_all=True)) == [f"cart n1:web:80 {HERE}:1"]
+    response = recorded("web", {"SERVICE_NAME": ""})
+    response["Config"]["Image"] = "images.example:5000/shop/cart:1.2@sha256:00"
+    response["NetworkSettings"]["Ports"]["80/tcp"] = [{"HostIp": "::", "HostPort": "2"}, {"HostIp": "0.0.0.0", "HostPort": "1"}]
+    assert places(mapped(response, takes_all=True)) == [f"cart n1:web:80 {HERE}:1"]
 
 
 def test_a_label_wins_over_a_variable_and_a_port_over_all_ports() -> None:
-    answer = recorded("web", {"SERVICE_TAGS": "no", "SERVICE_ZONE": "a", "SERVICE_80_ZONE": "b", "SERVICE_81_OTHER": "c"})
-    answer["Config"]["Env"] += ["SERVICE_NAME=other", r"SERVICE_80_TAGS=x=1\,2, y,", "SERVICE_ID=mine", "SERVICE_80_KEY=secret"]
-    [(service, _)] = mapped(answer).services
+    response = recorded("web", {"SERVICE_TAGS": "no", "SERVICE_ZONE": "a", "SERVICE_80_ZONE": "b", "SERVICE_81_OTHER": "c"})
+    response["Config"]["Env"] += ["SERVICE_NAME=other", r"SERVICE_80_TAGS=x=1\,2, y,", "SERVICE_ID=mine", "SERVICE_80_KEY=secret"]
+    [(service, _)] = mapped(response).services
     assert (service.id, service.name, service.tags, service.meta) == ("mine", "web", ("x=1,2", "y"), {"zone": "b"})
 
 
@@ -107,33 +107,33 @@ def test_every_kind_of_check_with_its_times() -> None:
     ],
 )
 def test_the_check_container(status: str, health: str, signals: tuple[str, ...], passes: bool) -> None:
-    answer = recorded("sick")
-    answer["State"] |= {"Status": status, "Health": {"Status": health}}
-    [(_, (check,))] = mapped(answer, *signals).services
+    response = recorded("sick")
+    response["State"] |= {"Status": status, "Health": {"Status": health}}
+    [(_, (check,))] = mapped(response, *signals).services
     assert check.status is (HealthStatus.PASSING if passes else HealthStatus.CRITICAL)
 
 
 def test_the_stop_signal_is_that_of_the_container() -> None:
-    answer = recorded("web")
-    answer["Config"]["StopSignal"] = "SIGQUIT"
-    assert [mapped(answer, each).services[0][1][-1].status.value for each in ("3", "15")] == ["critical", "passing"]
+    response = recorded("web")
+    response["Config"]["StopSignal"] = "SIGQUIT"
+    assert [mapped(response, each).services[0][1][-1].status.value for each in ("3", "15")] == ["critical", "passing"]
 
 
 @pytest.mark.parametrize("has_enable", [True, False])
 def test_traefiks_port_selects_the_instance(has_enable: bool) -> None:
-    answer = recorded("shop-front-1", {"SERVICE_80_NAME": "front"})
+    response = recorded("shop-front-1", {"SERVICE_80_NAME": "front"})
     if not has_enable:
-        del answer["Config"]["Labels"]["traefik.enable"]
+        del response["Config"]["Labels"]["traefik.enable"]
     tags = ["routers.front.rule=Host(`shop.example`)", "routers.front.service=front", "services.front.loadbalancer.passhostheader=true"]
-    assert routes(mapped(answer)) == {"front": tags, "front-9090": []}
+    assert routes(mapped(response)) == {"front": tags, "front-9090": []}
 
 
 def test_the_pool_has_the_name_of_the_project_and_the_instance_does_not() -> None:
-    answer = recorded("shop-front-1", {"traefik.http.routers.front.rule": "Host(`shop.example`)\n"})
-    del answer["Config"]["Labels"][PORT("front")]
-    [(service, _)] = mapped(answer).services
+    response = recorded("shop-front-1", {"traefik.http.routers.front.rule": "Host(`shop.example`)\n"})
+    del response["Config"]["Labels"][PORT("front")]
+    [(service, _)] = mapped(response).services
     assert (service.name, service.port, service.tags[0], service.meta) == ("front", 34749, "shop", {"compose-project": "shop"})
-    assert routes(mapped(answer))["front"][:2] == [
+    assert routes(mapped(response))["front"][:2] == [
         "routers.front_docker.rule=Host(`shop.example`)",
         "routers.front_docker.service=front-shop",
     ]
@@ -152,8 +152,8 @@ def test_a_service_without_a_router_gets_none_from_traefik() -> None:
 
 @pytest.mark.parametrize(("driver", "found"), [("overlay", 1), ("macvlan", 1), ("bridge", 0)])
 def test_a_network_that_spans_machines_needs_no_published_port(driver: str, found: int) -> None:
-    answer = recorded("many", {"traefik.enable": "true", PORT("a"): "7000"})
-    assert places(mapped(answer, around=Surroundings(network="shop", driver=driver))) == ["busybox n1:many:7000 10.89.0.2:7000"] * found
+    response = recorded("many", {"traefik.enable": "true", PORT("a"): "7000"})
+    assert places(mapped(response, around=Surroundings(network="shop", driver=driver))) == ["busybox n1:many:7000 10.89.0.2:7000"] * found
 
 
 def test_a_one_off_container_is_no_instance() -> None:
@@ -162,26 +162,26 @@ def test_a_one_off_container_is_no_instance() -> None:
 
 def test_a_container_of_a_pod_has_only_its_own_ports() -> None:
     infra = recorded("shop-front-1")
-    answer = infra | {"Name": "/a", "Config": {"Labels": {"SERVICE_NAME": "front"}}, "HostConfig": {"NetworkMode": "container:1"}}
-    assert places(mapped(answer, around=Surroundings(decoded(infra), ("80/tcp",)))) == [f"front-80 n1:a:80 {HERE}:34749"]
-    unknown = mapped(answer, around=Surroundings(decoded(infra)))
+    response = infra | {"Name": "/a", "Config": {"Labels": {"SERVICE_NAME": "front"}}, "HostConfig": {"NetworkMode": "container:1"}}
+    assert places(mapped(response, around=Surroundings(decoded(infra), ("80/tcp",)))) == [f"front-80 n1:a:80 {HERE}:34749"]
+    unknown = mapped(response, around=Surroundings(decoded(infra)))
     assert unknown == Group("container a", problem="it exposes no port of its own: set SERVICE_<port>_NAME")
 
 
 @pytest.mark.parametrize("is_label", [True, False])
 def test_registrators_spellings(is_label: bool) -> None:
     given = {"SERVICE_check_https": "/h\n", "SERVICE_CHECK_HTTPS_METHOD": "POST", "SERVICE_CHECK_TCP": "yes"}
-    answer = recorded("sick", given if is_label else {})
-    answer["Config"]["Env"] = [] if is_label else [f"{key}={value}" for key, value in given.items()]
-    [(service, (http, tcp, _))] = mapped(answer).services
+    response = recorded("sick", given if is_label else {})
+    response["Config"]["Env"] = [] if is_label else [f"{key}={value}" for key, value in given.items()]
+    [(service, (http, tcp, _))] = mapped(response).services
     place = f"{HERE}:{service.port}"
     assert (http.definition.http, http.definition.method, tcp.definition.tcp) == (f"https://{place}/h", "POST", place)
 
 
 def test_one_id_for_two_protocols_and_a_range_of_exposed_ports() -> None:
-    answer = recorded("host", {"SERVICE_53_ID": "dns1"})
-    answer["Config"]["ExposedPorts"] = {"53/tcp": {}, "53/udp": {}, "91-92/tcp": {}, "odd": {}}
-    assert [each.id for each, _ in mapped(answer).services] == ["dns1", "dns1:53:udp", "n1:host:91", "n1:host:92"]
+    response = recorded("host", {"SERVICE_53_ID": "dns1"})
+    response["Config"]["ExposedPorts"] = {"53/tcp": {}, "53/udp": {}, "91-92/tcp": {}, "odd": {}}
+    assert [each.id for each, _ in mapped(response).services] == ["dns1", "dns1:53:udp", "n1:host:91", "n1:host:92"]
 
 
 @pytest.mark.parametrize("key", ["CHECK_SCRIPT", "CHECK_HTTP", "CHECK_HTPP", "A.B"])
@@ -192,9 +192,9 @@ def test_a_wrong_setting_of_one_port_costs_only_that_port(key: str) -> None:
 
 @pytest.mark.parametrize("key", ["8080_CHECK_HTTP", "81_NAME", "CHECK_DOCKER", "80_REGION", "CHECK_DEREGISTER_AFTER", "CHECK_GRPC_USE_TLS"])
 def test_a_variable_without_effect_is_named_without_its_value(key: str) -> None:
-    answer = recorded("web")
-    answer["Config"]["Env"].append(f"SERVICE_{key}=/secret")
-    group = mapped(answer)
+    response = recorded("web")
+    response["Config"]["Env"].append(f"SERVICE_{key}=/secret")
+    group = mapped(response)
     assert group.services == mapped(recorded("web")).services
     assert (group.problem.startswith(f"SERVICE_{key}"), "secret" in group.problem) == (True, False)
 
@@ -239,9 +239,9 @@ def test_a_wrong_label_leaves_the_container_out_and_is_named(labels: dict[str, s
 
 
 def test_a_large_range_of_ports_does_not_cost_the_others() -> None:
-    answer = recorded("web")
-    answer["NetworkSettings"]["Ports"] |= {f"{number}/udp": [{"HostPort": str(number)}] for number in range(1000, 2000)}
-    group = mapped(answer)
+    response = recorded("web")
+    response["NetworkSettings"]["Ports"] |= {f"{number}/udp": [{"HostPort": str(number)}] for number in range(1000, 2000)}
+    group = mapped(response)
     assert (places(group), "more than 64 ports" in group.problem) == ([f"web-80 n1:web:80 {HERE}:8080"], True)
 
 
@@ -253,13 +253,13 @@ def test_a_port_for_a_second_protocol_does_not_take_the_id_of_the_first() -> Non
 
 
 def test_only_listed_variables_are_metadata_and_the_setting_is_named() -> None:
-    answer = recorded("web")
-    answer["Config"]["Env"] = ["SERVICE_REGION=us2", "SERVICE_PASSWORD=secret"]
-    assert mapped(answer) == mapped(recorded("web")), "nothing says that they are meant for the catalog"
-    answer["Config"]["Env"].append("SERVICE_TAGS=a")
-    assert mapped(answer).problem == "SERVICE_REGION has no effect: add REGION to containers.meta_variables, or write it as a label"
-    answer["Config"]["Env"].append("SERVICE_80_SNI=on")
-    group = mapped(answer, meta_variables=("region", "SERVICE_SNI"))
+    response = recorded("web")
+    response["Config"]["Env"] = ["SERVICE_REGION=us2", "SERVICE_PASSWORD=secret"]
+    assert mapped(response) == mapped(recorded("web")), "nothing says that they are meant for the catalog"
+    response["Config"]["Env"].append("SERVICE_TAGS=a")
+    assert mapped(response).problem == "SERVICE_REGION has no effect: add REGION to containers.meta_variables, or write it as a label"
+    response["Config"]["Env"].append("SERVICE_80_SNI=on")
+    group = mapped(response, meta_variables=("region", "SERVICE_SNI"))
     assert (group.services[0][0].meta, group.problem) == ({"region": "us2", "sni": "on"}, "")
 
 
@@ -286,9 +286,9 @@ def test_tags_may_be_a_block_of_yaml(key: str) -> None:
 
 def test_a_heartbeat_of_the_image_beside_a_labelled_check_is_named_until_a_label_decides() -> None:
     for labels, checks in (({}, 3), ({"SERVICE_CHECK_TTL": ""}, 2), ({"SERVICE_CHECK_TTL": "5s"}, 3)):
-        answer = recorded("web", labels)
-        answer["Config"]["Env"].append("SERVICE_CHECK_TTL=30s")
-        group = mapped(answer)
+        response = recorded("web", labels)
+        response["Config"]["Env"].append("SERVICE_CHECK_TTL=30s")
+        group = mapped(response)
         assert (len(group.services[0][1]), "needs heartbeats" in group.problem) == (checks, not labels)
 
 
@@ -301,7 +301,7 @@ def test_a_heartbeat_of_the_image_beside_a_labelled_check_is_named_until_a_label
     ],
 )
 def test_a_port_that_clients_cannot_reach_is_left_out_with_advice(bindings, advice) -> None:
-    answer = recorded("web", {"com.docker.swarm.service.id": "s"})
-    answer["NetworkSettings"] = {"Ports": {"80/tcp": bindings}, "Networks": {"ingress": {"IPAddress": "10.0.9.2"}}}
-    group = mapped(answer)
+    response = recorded("web", {"com.docker.swarm.service.id": "s"})
+    response["NetworkSettings"] = {"Ports": {"80/tcp": bindings}, "Networks": {"ingress": {"IPAddress": "10.0.9.2"}}}
+    group = mapped(response)
     assert (places(group), advice in group.problem) == ([], True)

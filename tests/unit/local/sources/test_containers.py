@@ -219,13 +219,13 @@ async def test_a_late_inspection_does_not_bring_back_a_dead_container(engine: Re
     async with following(engine, directory) as seen:
         engine.statuses[f"/containers/{id_of('a')}/json"] = status
         engine.asked.clear()
-        engine.may_answer.clear()
+        engine.may_response.clear()
         engine.announce("kill", "a", signal="15")
         await until(lambda: bool(engine.asked))
         (directory / "engine").unlink()
         engine.announce("die", "a")
         await until(seen.has(b="passing"))
-        engine.may_answer.set()
+        engine.may_response.set()
         await until(lambda: bool(seen.failure))
         assert "a" not in seen.lists[-1]
 

@@ -204,9 +204,9 @@ async def test_a_reload_leaves_a_source_alone_unless_a_file_takes_an_id() -> Non
         assert (life.in_catalog, present()) == (["a", "b1", "b2"], {})
 
 
-@pytest.mark.parametrize("answers", [True, False])
+@pytest.mark.parametrize("responses", [True, False])
 @in_virtual_time
-async def test_after_a_start_the_instances_stay_until_the_first_list_or_for_a_minute(answers: bool) -> None:
+async def test_after_a_start_the_instances_stay_until_the_first_list_or_for_a_minute(responses: bool) -> None:
     async with living() as life:
         await life.driver.change(lambda state, now: state.register_service(Service("unstored", "db"), now=now))
         await life.deliver(box("a"), box("b"))
@@ -216,8 +216,8 @@ async def test_after_a_start_the_instances_stay_until_the_first_list_or_for_a_mi
         assert (life.in_catalog, life.statuses) == (["a", "b"], {"box:a": PASSING, "box:b": PASSING})
         assert present() == {"source_silent": "The engine is off."}
         writes = life.cluster.writes
-        await (life.deliver(box("a")) if answers else asyncio.sleep(2))
-        assert life.in_catalog == (["a"] if answers else [])
+        await (life.deliver(box("a")) if responses else asyncio.sleep(2))
+        assert life.in_catalog == (["a"] if responses else [])
         assert life.cluster.writes == writes + 1
 
 

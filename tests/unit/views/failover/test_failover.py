@@ -185,14 +185,14 @@ def test_the_agents_of_a_lost_server_go_to_all_others_and_each_tries_them_all(se
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("answer", [FRESH, LEADERLESS, None])
-def test_a_move_to_the_leader_is_made_only_when_that_has_answered(answer: Contact | None) -> None:
+@pytest.mark.parametrize("response", [FRESH, LEADERLESS, None])
+def test_a_move_to_the_leader_is_made_only_when_that_has_answered(response: Contact | None) -> None:
     agent = Agent(population=3)
     leader = next(each for each in agent.servers if each != agent.home)
     agent.report = Contact(known_leader=True, leader_address=leader)
     assert agent.next_attempt_s() <= 11.0
     agent.wait(30.0)
     assert (agent.failover.server, list(agent.failover.attempts)) == (agent.home, [leader])
-    agent.answer(answer)
-    assert (agent.failover.server, agent.failover.attempts) == (leader if answer is FRESH else agent.home, {})
+    agent.answer(response)
+    assert (agent.failover.server, agent.failover.attempts) == (leader if response is FRESH else agent.home, {})
     assert agent.next_attempt_s() >= 20.0

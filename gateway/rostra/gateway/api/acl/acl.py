@@ -27,16 +27,16 @@ from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, NO_PERMISSI
 from rostra.gateway.api.base.refusals import refused_as_in_consul
 from rostra.gateway.api.base.route import DEFAULT_PLACE, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
-from rostra.gateway.http.answer import Answer, Header, HttpError, header_text, text_answer
 from rostra.gateway.http.bodies import Body
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
+from rostra.gateway.http.response import Header, HttpError, HttpResponse, header_text, text_response
 from rostra.gateway.reads.reads import contact_headers
 
 T = TypeVar("T")
 
 MAX_WARNINGS: Final = 10
-"""Most warnings in an answer."""
+"""Most warnings in a response."""
 ACL_NOT_FOUND: Final = "ACL not found"
 NAMES: Final = {
     AccessKind.POLICY: "policy ID",
@@ -94,15 +94,15 @@ class AclEndpoints(AclSubject):
                   ("dc", *filters, "filter", "index", "wait")),
         ]  # fmt: skip
 
-    async def bootstrap(self, request: Request) -> Answer:
-        """The answer also has the secret as ``ID``, for old clients."""
+    async def bootstrap(self, request: Request) -> HttpResponse:
+        """The response also has the secret as ``ID``, for old clients."""
         token = await refused_as_in_consul(self._asked(request).bootstrap(requests.bootstrap_secret(request.body)))
         return self._json(request, token_record(token, is_bootstrap=True))
 
-    async def replication(self, request: Request) -> Answer:
+    async def replication(self, request: Request) -> HttpResponse:
         return self._json(request, replication_record(await refused_as_in_consul(self._asked(request).replication())))
 
-    async def set_token(self, request: Request) -> Answer:
+    async def set_token(self, request: Request) -> HttpResponse:
         """Creates, changes or clones a token."""
         accessor_id, is_clone = request.tail.removesuffix("/clone"), request.tail.endswith("/clone")
         if is_clone:
@@ -111,19 +111,19 @@ class AclEndpoints(AclSubject):
         token, ttl_ns = requests.token_from_body(request.body, accessor_id)
         return await self._set(request, token, create=not accessor_id, ttl_ns=ttl_ns)
 
-    async def set_policy(self, request: Request) -> Answer:
+    async def set_policy(self, request: Request) -> HttpResponse:
         return await self._set(request, requests.policy_from_body(request.body, request.tail), create=not request.tail)
 
-    async def set_role(self, request: Request) -> Answer:
+    async def set_role(self, request: Request) -> HttpResponse:
         return await self._set(request, requests.role_from_body(request.body, request.tail), create=not request.tail)
 
-    async def set_auth_method(self, request: Request) -> Answer:
+    async def set_auth_method(self, request: Request) -> HttpResponse:
         return await self._set(request, requests.auth_method_from_body(request.body, request.tail), create=not request.tail)
 
-    async def set_binding_rule(self, request: Request) -> Answer:
+    async def set_binding_rule(self, request: Request) -> HttpResponse:
         return await self._set(request, requests.binding_rule_from_body(request.body, request.tail), create=not request.tail)
 
-    async def own_token(self, request: Request) -> Answer:
+    async def own_token(self, request: Request) -> HttpResponse:
         """The token that the request carries, with its secret. It needs no right."""
         acl, secret = self._asked(request), TOKEN.get()
         if not secret:
@@ -136,7 +136,7 @@ class AclEndpoints(AclSubject):
             return await self._expanded(request, result.value.accessor_id, secret)
         return self._json(request, token_record(replace(result.value, secret_id=secret)), _read_headers(result))
 
-    async def get(self, kind: AccessKind, request: Request) -> Answer:
+    async def get(self, kind: AccessKind, request: Request) -> HttpResponse:
         if _is_own_token(kind, request):
             return await self.own_token(request)
         record_id = _required(request.tail, NAMES[kind])
@@ -144,10 +144,10 @@ class AclEndpoints(AclSubject):
             return await self._expanded(request, record_id)
         return await self._show(request, kind, record_id)
 
-    async def named(self, kind: AccessKind, request: Request) -> Answer:
+    async def named(self, kind: AccessKind, request: Request) -> HttpResponse:
         return await self._show(request, kind, "", _required(request.tail, f"{kind.name.lower()} Name"))
 
-    async def list(self, kind: AccessKind, request: Request) -> Answer:
+    async def list(self, kind: AccessKind, request: Request) -> HttpResponse:
         options = self._read_options(request)
         found = self._asked(request).list(
             kind,
@@ -163,12 +163,12 @@ class AclEndpoints(AclSubject):
         body = join_list([encode_json(acl_record(record, listed=True)) async for record in records])
         return self._encoded(request, body, _read_headers(result))
 
-    async def delete(self, kind: AccessKind, request: Request) -> Answer:
+    async def delete(self, kind: AccessKind, request: Request) -> HttpResponse:
         """Answers ``true`` also for an unknown record."""
         await refused_as_in_consul(self._asked(request).delete(kind, _required(request.tail, NAMES[kind])))
         return self._json(request, True)
 
-    async def _set(self, request: Request, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> Answer:
+    async def _set(self, request: Request, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> HttpResponse:
         """Creates or replaces a record. What has no effect in the rules of a policy is named in headers."""
         setting = self._asked(request).set(record, create=create, ttl_ns=ttl_ns)
         try:
@@ -178,7 +178,7 @@ class AclEndpoints(AclSubject):
         shown = [(b"X-Rostra-Warning", header_text(warning)) for warning in warnings[:MAX_WARNINGS]]
         return self._json(request, acl_record(stored), shown)
 
-    async def _show(self, request: Request, kind: AccessKind, record_id: str, name: str = "") -> Answer:
+    async def _show(self, request: Request, kind: AccessKind, record_id: str, name: str = "") -> HttpResponse:
         options = self._read_options(request)
         try:
             result = await self._wait(self._asked(request).get(kind, record_id, options, name=name), options)
@@ -186,7 +186,7 @@ class AclEndpoints(AclSubject):
             return _missing(kind)
         return self._json(request, acl_record(result.value), _read_headers(result))
 
-    async def _expanded(self, request: Request, accessor_id: str, secret: str = "") -> Answer:
+    async def _expanded(self, request: Request, accessor_id: str, secret: str = "") -> HttpResponse:
         """Needs acl:read, also for the token of the request. ``secret``: the one that the caller knows already."""
         options = self._read_options(request)
         try:
@@ -198,10 +198,10 @@ class AclEndpoints(AclSubject):
         token, expansion = result.value
         return self._json(request, expanded_record(replace(token, secret_id=secret or token.secret_id), expansion), _read_headers(result))
 
-    async def _wait(self, answer: Awaitable[Result[T]], options: ReadOptions) -> Result[T]:
-        """The answer of a read. A blocking query takes one of the slots that all of them share."""
+    async def _wait(self, response: Awaitable[Result[T]], options: ReadOptions) -> Result[T]:
+        """The response of a read. A blocking query takes one of the slots that all of them share."""
         with self._query_slots if options.wait_index else nullcontext():
-            return await refused_as_in_consul(answer)
+            return await refused_as_in_consul(response)
 
     def _read_options(self, request: Request) -> ReadOptions:
         options = self._options(request)
@@ -212,12 +212,12 @@ def _is_own_token(kind: AccessKind, request: Request) -> bool:
     return kind is AccessKind.TOKEN and request.tail == "self"
 
 
-def _missing(kind: AccessKind) -> Answer:
+def _missing(kind: AccessKind) -> HttpResponse:
     """The response for a record that does not exist. Clients written for Consul before 1.15, which returned 403 for a policy or a token,
     search the text for ``ACL not found``."""
     if kind in (AccessKind.POLICY, AccessKind.TOKEN):
-        return text_answer(404, f"Requested {kind.name.lower()} does not exist: {ACL_NOT_FOUND}")
-    return Answer(404)
+        return text_response(404, f"Requested {kind.name.lower()} does not exist: {ACL_NOT_FOUND}")
+    return HttpResponse(404)
 
 
 def _required(name: str, what: str) -> str:

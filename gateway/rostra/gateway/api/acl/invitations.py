@@ -16,9 +16,9 @@ from rostra.gateway.api.acl.records import LinkRecord, format_time
 from rostra.gateway.api.acl.requests import LinkBody
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpResponse
 
 
 class InvitationBody(Body):
@@ -33,7 +33,7 @@ class InvitationBody(Body):
 
 
 class InvitationRecord(Struct, rename="pascal"):
-    """An invitation. Only the answer to its creation has the text, which contains the secret. ``expiration_time`` is null if it never
+    """An invitation. Only the response to its creation has the text, which contains the secret. ``expiration_time`` is null if it never
     ends."""
 
     id: str = field(name="ID")
@@ -60,7 +60,7 @@ class InvitationEndpoints(AclSubject):
                   refusals=UNKNOWN_NAME),
         ]  # fmt: skip
 
-    async def create(self, request: Request) -> Answer:
+    async def create(self, request: Request) -> HttpResponse:
         wish = decode_body(request.body or b"{}", InvitationBody)
         is_lasting = wish.ttl == "never"
         try:
@@ -71,11 +71,11 @@ class InvitationEndpoints(AclSubject):
         token, text = await self._asked(request).invite(terms, ttl_ns, never_expires=is_lasting)
         return self._json(request, _record(token, text))
 
-    async def list(self, request: Request) -> Answer:
+    async def list(self, request: Request) -> HttpResponse:
         tokens = (await self._asked(request).list(AccessKind.TOKEN, invitations=True)).value
         return self._json(request, [_record(each) for each in tokens if isinstance(each, Token) and each.invitation is not None])
 
-    async def revoke(self, request: Request) -> Answer:
+    async def revoke(self, request: Request) -> HttpResponse:
         """Removes no other token. The error does not repeat the ID, because it may be a secret."""
         acl = self._asked(request)
         tokens = (await acl.list(AccessKind.TOKEN, invitations=True)).value if is_uuid(request.tail) else ()

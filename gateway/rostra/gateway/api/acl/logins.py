@@ -20,9 +20,9 @@ from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.refusals import refused_as_in_consul
 from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, Route
 from rostra.gateway.api.base.subject import Context
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpResponse
 
 MAX_FAILURES: Final = 30
 FAILURES_PER_S: Final = 5.0
@@ -66,7 +66,7 @@ class LoginEndpoints(AclSubject):
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
 
     def routes(self) -> Sequence[Route]:
-        oidc = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), answers=ANSWERS_JSON, refusals=OLD_SERVERS)
+        oidc = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), responses=ANSWERS_JSON, refusals=OLD_SERVERS)
         return [
             Route("POST", "/v1/acl/login", "Exchanges credentials from another system for a token.", self.login, NO_PERMISSIONS, ("dc",),
                   body=LoginBody),
@@ -78,7 +78,7 @@ class LoginEndpoints(AclSubject):
                  body=CallbackBody),
         ]  # fmt: skip
 
-    async def login(self, request: Request) -> Answer:
+    async def login(self, request: Request) -> HttpResponse:
         """A token that the request carries is ignored."""
         acl = self._asked(request)
         wish = decode_body(request.body, LoginBody, DECODING)
@@ -86,22 +86,22 @@ class LoginEndpoints(AclSubject):
             token = await refused_as_in_consul(acl.login(wish.auth_method, wish.bearer_token, wish.meta))
         return self._json(request, acl_record(token))
 
-    async def oidc_methods(self, request: Request) -> Answer:
+    async def oidc_methods(self, request: Request) -> HttpResponse:
         return self._json(request, [{"Name": name, "DisplayName": shown} for name, shown in await self._asked(request).oidc_methods()])
 
-    async def auth_url(self, request: Request) -> Answer:
+    async def auth_url(self, request: Request) -> HttpResponse:
         wish = decode_body(request.body, AuthUrlBody, DECODING)
         url = await self._asked(request).begin_oidc_login(wish.auth_method, wish.redirect_uri, wish.client_nonce, wish.meta)
         return self._json(request, {"AuthURL": url})
 
-    async def callback(self, request: Request) -> Answer:
+    async def callback(self, request: Request) -> HttpResponse:
         acl = self._asked(request)
         wish = decode_body(request.body, CallbackBody, DECODING)
         callback = OidcCallback(wish.state, wish.code, wish.client_nonce, wish.iss, wish.error)
         async with self._failures.attempt(request.client, (wish.auth_method, callback)):
             return self._json(request, acl_record(await acl.finish_oidc_login(wish.auth_method, callback)))
 
-    async def logout(self, request: Request) -> Answer:
+    async def logout(self, request: Request) -> HttpResponse:
         """Removes the token that the request carries."""
         await refused_as_in_consul(self._asked(request).logout())
         return self._json(request, True)

@@ -17,9 +17,9 @@ from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.logins import DECODING
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS, On, Right
 from rostra.gateway.api.base.route import Route, Table
-from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request, decode_path
+from rostra.gateway.http.response import HttpError, HttpResponse
 
 
 class QuestionBody(Body):
@@ -40,7 +40,7 @@ class ExplainBody(Body):
 
 
 class AnswerRecord(Struct, rename="pascal"):
-    """A question with its answer."""
+    """A question with its response."""
 
     resource: str
     segment: str | UnsetType
@@ -50,7 +50,7 @@ class AnswerRecord(Struct, rename="pascal"):
 
 class DecisionRecord(Struct, rename="pascal"):
     """A right that a request needs. ``prefix``: on every name that begins with ``name``. ``hides``: without the right, the request
-    succeeds, but its answer lacks the entries."""
+    succeeds, but its response lacks the entries."""
 
     resource: str
     name: str
@@ -89,7 +89,7 @@ class QuestionEndpoints(AclSubject):
             route("PUT", "/v1/acl/explain", "Explains what a token may do with a request.", partial(self.explain, table), body=ExplainBody),
         ]
 
-    async def authorize(self, request: Request) -> Answer:
+    async def authorize(self, request: Request) -> HttpResponse:
         """Answers questions about the token of the request."""
         asked = decode_body(request.body, list[QuestionBody], DECODING)
         try:
@@ -98,13 +98,13 @@ class QuestionEndpoints(AclSubject):
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
         _, verdicts = await self._asked(request).explain(questions, "")
-        answers = [
+        responses = [
             AnswerRecord(each.resource, each.segment or UNSET, each.access, verdict.allowed)
             for each, verdict in zip(asked, verdicts, strict=True)
         ]
-        return self._json(request, answers)
+        return self._json(request, responses)
 
-    async def explain(self, table: Table, request: Request) -> Answer:
+    async def explain(self, table: Table, request: Request) -> HttpResponse:
         """Explains what a token may do with a request. For the token of another one by its accessor ID, acl:read is needed."""
         wish = decode_body(request.body, ExplainBody, DECODING)
         permissions = permissions_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)

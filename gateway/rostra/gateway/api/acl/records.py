@@ -97,7 +97,7 @@ class RoleRecord(Struct, rename="pascal"):
 
 
 class TokenRecord(Struct, rename="pascal"):
-    """A token. ``id`` is there only in the answer to the bootstrap."""
+    """A token. ``id`` is there only in the response to the bootstrap."""
 
     id: str | UnsetType = field(name="ID")
     name: str | UnsetType

@@ -10,12 +10,12 @@ from rostra.common.model.access import AuthMethod, BindingRule, Link, NodeIdenti
 from rostra.common.text.durations import parse_duration
 from rostra.gateway.api.acl.records import NO_TIME, SECOND_NS, parse_time
 from rostra.gateway.api.discovery.registrations import duration_problem
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.encoding import encode_json
+from rostra.gateway.http.response import HttpError
 
 SHOWN: Final = frozenset({"hash", "createtime", "createindex", "modifyindex"})
-"""Fields of answers that a client may send back. They are ignored."""
+"""Fields of responses that a client may send back. They are ignored."""
 MAX_NS: Final = 2**63 - 1
 _NO_TIME_NS: Final = -62_135_596_800 * SECOND_NS
 """``NO_TIME`` in another spelling, such as with an offset."""

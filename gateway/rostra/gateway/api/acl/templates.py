@@ -17,9 +17,9 @@ from rostra.gateway.api.acl.logins import DECODING
 from rostra.gateway.api.acl.records import acl_record
 from rostra.gateway.api.base.permissions import ACL_READ
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpError, HttpResponse
 
 NAMED: Final = '{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}'
 """The schema of the variables, as JSON in a text."""
@@ -50,15 +50,15 @@ class TemplateEndpoints(AclSubject):
                   ACL_READ, body=VariablesBody, is_question=True),
         ]  # fmt: skip
 
-    async def list(self, request: Request) -> Answer:
+    async def list(self, request: Request) -> HttpResponse:
         await self._check(request)
         return self._json(request, {name: _record(name) for name in TEMPLATES})
 
-    async def get(self, request: Request) -> Answer:
+    async def get(self, request: Request) -> HttpResponse:
         await self._check(request)
         return self._json(request, _record(_known(request.tail)))
 
-    async def preview(self, request: Request) -> Answer:
+    async def preview(self, request: Request) -> HttpResponse:
         """Shows the policy that the template makes for the variables in the body."""
         await self._check(request)
         template = _known(request.tail)

@@ -28,10 +28,10 @@ from rostra.gateway.api.base.permissions import AGENT_READ, AGENT_WRITE, OPERATO
 from rostra.gateway.api.base.route import JSON_TYPE, TEXT_TYPE, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.operator.coordinates import CoordinateRecord, coordinate_record
-from rostra.gateway.http.answer import DONE, FILTERED, TEXT, VARY, Answer, HttpError, StreamedAnswer
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, is_set, required_flag
+from rostra.gateway.http.response import DONE, FILTERED, TEXT, VARY, HttpError, HttpResponse, StreamedResponse
 from rostra.version import CONSUL_VERSION, VERSION, as_consul
 from rostra.views.access.callers import present_caller
 
@@ -66,15 +66,15 @@ class AgentEndpoints(Subject):
                   (Right(Resource.NODE, WRITE, On.AGENT),), ("enable", "reason"), needs_one_of=("enable",)),
             route("GET", "/v1/agent/version", "Shows the version.", self.version, ()),
             route("GET", "/v1/agent/monitor", "Streams agent logs.", self.monitor, AGENT_READ, ("loglevel", "logjson"),
-                  answers=(TEXT_TYPE,)),
-            route("GET", "/v1/agent/metrics", "Shows metrics.", self.metrics, AGENT_READ, ("format",), answers=(JSON_TYPE, TEXT_TYPE)),
+                  responses=(TEXT_TYPE,)),
+            route("GET", "/v1/agent/metrics", "Shows metrics.", self.metrics, AGENT_READ, ("format",), responses=(JSON_TYPE, TEXT_TYPE)),
         ]  # fmt: skip
         if self._backends.acl is not None:
             summary = "Replaces one of the agent's tokens."
             routes.append(route("PUT", "/v1/agent/token/{type}", summary, self.set_token, AGENT_WRITE, body=AgentTokenBody))
         return routes
 
-    async def self(self, request: Request) -> Answer:
+    async def self(self, request: Request) -> HttpResponse:
         """``DebugConfig`` is the effective configuration with masked secrets. Only its fields with Consul's names are stable."""
         description = await self._backends.agent.get_self()
         identity = description.identity
@@ -96,10 +96,10 @@ class AgentEndpoints(Subject):
         )
         return self._json(request, record)
 
-    async def host(self, request: Request) -> Answer:
+    async def host(self, request: Request) -> HttpResponse:
         return self._encoded(request, (await self._backends.agent.get_host()).encode())
 
-    async def processes(self, request: Request) -> Answer:
+    async def processes(self, request: Request) -> HttpResponse:
         listed = self._backends.processes()
         records = [
             ProcessRecord(each.name, each.roles, each.state.value, each.reason, each.version, each.address, each.host, each.pid)
@@ -107,7 +107,7 @@ class AgentEndpoints(Subject):
         ]
         return self._json(request, records)
 
-    async def members(self, request: Request) -> Answer:
+    async def members(self, request: Request) -> HttpResponse:
         if request.parameters.get("segment", "") not in ("", "_all"):
             raise HttpError(500, "Network segments are not supported in this version of Consul")
         text = request.parameters.get("filter")
@@ -119,15 +119,15 @@ class AgentEndpoints(Subject):
         hidden = () if len(visible) == len(members) else (FILTERED,)
         return self._json(request, [record for record in records if wanted is None or wanted(record)], hidden)
 
-    async def join(self, request: Request) -> Answer:
+    async def join(self, request: Request) -> HttpResponse:
         await self._backends.gossip.join([required(request.tail, "address to join")], pool(request))
         return DONE
 
-    async def leave(self, _request: Request) -> Answer:
+    async def leave(self, _request: Request) -> HttpResponse:
         await self._backends.agent.leave()
         return DONE
 
-    async def force_leave(self, request: Request) -> Answer:
+    async def force_leave(self, request: Request) -> HttpResponse:
         if self._backends.authorize is not None:
             await self._backends.authorize(GossipOperation.FORCE_LEAVE, request.tail)
         try:
@@ -136,21 +136,21 @@ class AgentEndpoints(Subject):
             raise HttpError(500, f"agent: No node found with name '{request.tail}'") from None
         return DONE
 
-    async def reload(self, _request: Request) -> Answer:
+    async def reload(self, _request: Request) -> HttpResponse:
         await self._backends.agent.reload()
         self._require_reached()
         return DONE
 
-    async def maintenance(self, request: Request) -> Answer:
+    async def maintenance(self, request: Request) -> HttpResponse:
         enable = required_flag(request.parameters, "enable")
         await self._backends.agent.set_maintenance(enable, request.parameters.get("reason"))
         return DONE
 
-    async def version(self, request: Request) -> Answer:
+    async def version(self, request: Request) -> HttpResponse:
         """https://developer.hashicorp.com/consul/api-docs/agent#view-agent-version (1.16)"""
         return self._json(request, VersionRecord(human_version=as_consul(VERSION), rostra_version=VERSION))
 
-    async def monitor(self, request: Request) -> StreamedAnswer:
+    async def monitor(self, request: Request) -> StreamedResponse:
         """Streams new log lines until the client disconnects."""
         if self._backends.replica is not None:  # the stream could refuse only after the status is sent
             raise HttpError(501, "this gateway is a replica: read the output of its process, or send this request to an agent")
@@ -159,16 +159,16 @@ class AgentEndpoints(Subject):
             raise HttpError(400, f"Bad request: Unknown log level: {level}")
         as_json = is_set(request.parameters, "logjson")
         lines = self._backends.agent.stream_logs(LOG_LEVELS[level.lower()], json=as_json)
-        return StreamedAnswer((TEXT, VARY), (line.encode(errors="replace") + b"\n" async for line in lines))
+        return StreamedResponse((TEXT, VARY), (line.encode(errors="replace") + b"\n" async for line in lines))
 
-    async def metrics(self, request: Request) -> Answer:
+    async def metrics(self, request: Request) -> HttpResponse:
         """Prometheus' format is always available, because it costs nothing until it is requested."""
         others = await self._backends.other_metrics() if self._backends.other_metrics is not None else NO_OTHERS
         if request.parameters.get("format") == "prometheus" or comes_from_prometheus(request):
-            return Answer(200, ((b"Content-Type", TEXT_FORMAT.encode()), VARY), exposition(others))
+            return HttpResponse(200, ((b"Content-Type", TEXT_FORMAT.encode()), VARY), exposition(others))
         return self._json(request, metrics_record(others))
 
-    async def set_token(self, request: Request) -> Answer:
+    async def set_token(self, request: Request) -> HttpResponse:
         """https://developer.hashicorp.com/consul/api-docs/agent#update-acl-tokens"""
         body = decode_body(request.body, AgentTokenBody)
         try:

@@ -18,8 +18,8 @@ from rostra.common.model.authorities import Authorities, Authority
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import JSON_TYPE, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import VARY, Answer, HttpError
 from rostra.gateway.http.request import Request, required_flag
+from rostra.gateway.http.response import VARY, HttpError, HttpResponse
 
 PEM_TYPE: Final = "application/pem-certificate-chain"
 LOOK_S: Final = 1.0
@@ -36,11 +36,11 @@ class AuthorityEndpoints(Subject):
         summary = "Lists the CA certificates that clients must trust. Only in a cluster that issues certificates."
         return [
             Route("GET", path, summary, partial(self.roots, read), NO_PERMISSIONS, ("pem", "index", "wait"), rated=Rated.NEVER,
-                  answers=(JSON_TYPE, PEM_TYPE))
+                  responses=(JSON_TYPE, PEM_TYPE))
             for path in ("/v1/connect/ca/roots", "/v1/agent/connect/ca/roots")
         ]  # fmt: skip
 
-    async def roots(self, read: Callable[[], Awaitable[Authorities]], request: Request) -> Answer:
+    async def roots(self, read: Callable[[], Awaitable[Authorities]], request: Request) -> HttpResponse:
         if other := self._other(request):
             raise HttpError(400, f"dc: an agent knows only the authorities of its own datacenter: query an agent in {other}")
         as_pem = bool(request.parameters.get("pem")) and required_flag(request.parameters, "pem")
@@ -53,7 +53,7 @@ class AuthorityEndpoints(Subject):
         found = await read()
         index = (b"X-Consul-Index", b"%d" % found.index)
         if as_pem:
-            return Answer(200, ((b"Content-Type", PEM_TYPE.encode()), VARY, index), "".join(each.pem for each in found.all).encode())
+            return HttpResponse(200, ((b"Content-Type", PEM_TYPE.encode()), VARY, index), "".join(each.pem for each in found.all).encode())
         roots = [_record(each, found.index) for each in found.all]
         record = RootsRecord(roots[0].id, self._settings.domains[0].removesuffix("."), roots)
         return self._json(request, record, (index, (b"X-Consul-KnownLeader", b"false"), (b"X-Consul-LastContact", b"0")))

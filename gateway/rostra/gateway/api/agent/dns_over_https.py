@@ -11,8 +11,8 @@ from typing import Final
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import LARGE_BODY, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpError, HttpResponse
 
 PATH: Final = "/dns-query"
 MEDIA_TYPE: Final = "application/dns-message"
@@ -24,7 +24,7 @@ class DnsOverHttps(Subject):
     """The endpoint, by GET and POST. ``Cache-Control`` says how long the answer may be cached."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, permissions=NO_PERMISSIONS, rated=Rated.NEVER, answers=(MEDIA_TYPE,))  # the agent's token for DNS decides
+        route = partial(Route, permissions=NO_PERMISSIONS, rated=Rated.NEVER, responses=(MEDIA_TYPE,))  # the agent's token for DNS decides
         return [
             route("GET", PATH, "Resolves a DNS query (RFC 8484).", self.get, parameters=("dns",), needs_one_of=("dns",),
                   refusals=LARGE_BODY),
@@ -32,13 +32,13 @@ class DnsOverHttps(Subject):
                   refusals={415: f"The media type is not {MEDIA_TYPE}."}),
         ]  # fmt: skip
 
-    async def get(self, request: Request) -> Answer:
+    async def get(self, request: Request) -> HttpResponse:
         """The parameter ``dns`` is the message in base64url, without padding."""
         if "dns" not in request.parameters:
             raise HttpError(400, "Missing the parameter dns, a DNS message in base64url")
         return await self._answer(_decode(request.parameters.get("dns")), request)
 
-    async def post(self, request: Request) -> Answer:
+    async def post(self, request: Request) -> HttpResponse:
         """The body is the message."""
         if request.headers.get("content-type", "").partition(";")[0].strip().lower() != MEDIA_TYPE:
             raise HttpError(415, f"Content-Type is not {MEDIA_TYPE}")
@@ -46,10 +46,10 @@ class DnsOverHttps(Subject):
             raise HttpError(413, f"A DNS message has at most {MAX_QUESTION} bytes")
         return await self._answer(request.body, request)
 
-    async def _answer(self, message: bytes, request: Request) -> Answer:
+    async def _answer(self, message: bytes, request: Request) -> HttpResponse:
         answer = await self._backends.dns.query_for(message, request.client)
         headers = ((b"Content-Type", MEDIA_TYPE.encode()), (b"Cache-Control", b"max-age=%d" % answer.ttl_s))
-        return Answer(200, headers, answer.message)
+        return HttpResponse(200, headers, answer.message)
 
 
 def _decode(text: str) -> bytes:

@@ -20,13 +20,13 @@ from rostra.errors import BadRequest, Unavailable
 from rostra.gateway.api.base.permissions import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, PAYLOAD_TYPE, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import Answer, HttpError, filtered_if
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpError, HttpResponse, filtered_if
 from rostra.gateway.reads.anonymous import NEEDS_TOKEN, is_anonymous
 
 LISTED: Final = 256
-"""Most events in an answer: as many as an agent remembers."""
+"""Most events in a response: as many as an agent remembers."""
 NO_EVENTS: Final = 1
 """The index of an empty list."""
 FILTERS: Final = ("node", "service", "tag")
@@ -53,15 +53,15 @@ class EventEndpoints(Subject):
         return [
             Route("PUT", "/v1/event/fire/{name}", "Sends a user event to every agent. The body is its payload.", self.fire,
                   (Right(Resource.EVENT, WRITE, On.PATH),), ("dc", "node", "service", "tag"), checks=DEFAULT_PLACE, body_type=PAYLOAD_TYPE,
-                  answers=ANSWERS_JSON,
+                  responses=ANSWERS_JSON,
                   descriptions={name: f"Regular expression: only agents with a matching {name} keep the event." for name in FILTERS}),
             Route("GET", "/v1/event/list", "Lists the last user events that reached this agent.", self.list,
                   (Right(Resource.EVENT, READ, hides=True),), ("name", *FILTERS, "index", "wait"), checks=DEFAULT_PLACE,
                   rated=Rated.NEVER, descriptions={name: _LISTS_ONLY.format(name) for name in FILTERS}),
         ]  # fmt: skip
 
-    async def fire(self, request: Request) -> Answer:
-        """The answer has the Lamport time 0, as in Consul. Invalid events get Consul's status 500 and its texts."""
+    async def fire(self, request: Request) -> HttpResponse:
+        """The response has the Lamport time 0, as in Consul. Invalid events get Consul's status 500 and its texts."""
         node, service, tag = (request.parameters.get(name) for name in FILTERS)
         event = Event(str(uuid.uuid4()), required(request.tail, "name"), request.body, node, service, tag)
         try:
@@ -73,7 +73,7 @@ class EventEndpoints(Subject):
             raise HttpError(500, str(error)) from None
         return self._json(request, _record(event))
 
-    async def list(self, request: Request) -> Answer:
+    async def list(self, request: Request) -> HttpResponse:
         """Blocks while the newest event is the one that ``index`` stands for."""
         name, options = request.parameters.get("name"), self._options(request)
         patterns = [_pattern(request, each) for each in FILTERS]

@@ -31,10 +31,10 @@ from rostra.gateway.api.discovery.records import (
     agent_service_record,
 )
 from rostra.gateway.api.discovery.registrations import agent_service, check_status, local_check
-from rostra.gateway.http.answer import DONE, VARY, Answer, HttpError, StreamedAnswer, filtered_if, header_text
 from rostra.gateway.http.bodies import decode_body
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.request import Request, optional_flag, prefers_text, required_flag
+from rostra.gateway.http.response import DONE, VARY, HttpError, HttpResponse, StreamedResponse, filtered_if, header_text
 from rostra.gateway.reads.reads import JITTER_FRACTION
 
 HEALTH_CODES: Final = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
@@ -79,7 +79,7 @@ class LocalEndpoints(Subject):
         if replica is None:
             return route
 
-        async def handle(request: Request) -> Answer | StreamedAnswer:
+        async def handle(request: Request) -> HttpResponse | StreamedResponse:
             replica.note_client(request.client, request.headers)
             try:
                 return await route.handle(request)
@@ -121,7 +121,7 @@ class LocalEndpoints(Subject):
             heartbeat("PUT", "/v1/agent/check/update/{check}", "Sets a TTL check and its output.", self.check_update, body=TtlBody),
         ]  # fmt: skip
 
-    async def services(self, request: Request) -> Answer:
+    async def services(self, request: Request) -> HttpResponse:
         text = request.parameters.get("filter")
         wanted = compile_filter(text, SERVICE) if text else None
         services = await self._backends.agent.list_services()
@@ -129,7 +129,7 @@ class LocalEndpoints(Subject):
         hides = may_hide(request.permissions.caller, Resource.SERVICE)
         return await self._by_id(request, ((record.id, record) for record in shown), hides=hides)
 
-    async def checks(self, request: Request) -> Answer:
+    async def checks(self, request: Request) -> HttpResponse:
         text = request.parameters.get("filter")
         wanted = compile_filter(text, CHECK) if text else None
         checks = await self._backends.agent.list_checks()
@@ -137,13 +137,13 @@ class LocalEndpoints(Subject):
         hides = may_hide_instances(request.permissions.caller, node=self._settings.node_name)
         return await self._by_id(request, ((record.check_id, record) for record in shown), hides=hides)
 
-    async def refused(self, request: Request) -> Answer:
+    async def refused(self, request: Request) -> HttpResponse:
         service = request.parameters.get("service")
         entries = await self._backends.agent.list_refused(service)
         hides = may_hide_instances(request.permissions.caller, node=self._settings.node_name, service=service)
         return self._json(request, [RefusedRecord(**msgspec.structs.asdict(entry)) for entry in entries], filtered_if(hides))
 
-    async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> Answer:
+    async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> HttpResponse:
         """A JSON object of records by ID, which come in that order. It is made in slices, because an agent may have thousands."""
         time_slice, parts = await begin_request(), []
         while part := dict(islice(records, CHECK_EVERY)):
@@ -152,7 +152,7 @@ class LocalEndpoints(Subject):
                 await time_slice.next()
         return self._encoded(request, b"{" + b",".join(parts) + b"}", filtered_if(hides))
 
-    async def service(self, request: Request) -> Answer:
+    async def service(self, request: Request) -> HttpResponse:
         """Blocks until the hash of the service differs from the given one
         (https://developer.hashicorp.com/consul/api-docs/features/blocking#hash-based-blocking-queries)."""
         known, options = request.parameters.get("hash"), self._options(request)
@@ -181,25 +181,25 @@ class LocalEndpoints(Subject):
         record.content_hash = content_hash(record)
         return record
 
-    async def health_by_id(self, request: Request) -> Answer:
+    async def health_by_id(self, request: Request) -> HttpResponse:
         """The HTTP status 200, 429 or 503 shows the health. With ``format=text`` or ``Accept: text/plain`` the body is one word."""
         if not request.tail:
             raise HttpError(400, "Bad request: Missing serviceID")
         found = await self._health(service_id=request.tail)
         if not found:
-            return self._health_answer(request, HealthRecord("critical", None, None), 404, f"ServiceId {request.tail} not found")
+            return self._health_response(request, HealthRecord("critical", None, None), 404, f"ServiceId {request.tail} not found")
         status = found[0].aggregated_status
-        return self._health_answer(request, found[0], HEALTH_CODES[status], status)
+        return self._health_response(request, found[0], HEALTH_CODES[status], status)
 
-    async def health_by_name(self, request: Request) -> Answer:
+    async def health_by_name(self, request: Request) -> HttpResponse:
         """The services with this name. The HTTP status is that of the worst."""
         if not request.tail:
             raise HttpError(400, "Bad request: Missing service Name")
         found = await self._health(name=request.tail)
         if not found:
-            return self._health_answer(request, [], 404, f"ServiceName {request.tail} Not Found")
+            return self._health_response(request, [], 404, f"ServiceName {request.tail} Not Found")
         worst = max((health.aggregated_status for health in found), key=list(HEALTH_CODES).index)
-        return self._health_answer(request, found, HEALTH_CODES[worst], worst)
+        return self._health_response(request, found, HEALTH_CODES[worst], worst)
 
     async def _health(self, *, service_id: str = "", name: str = "") -> list[HealthRecord]:
         """The services, each with its own checks and those of the node."""
@@ -218,30 +218,30 @@ class LocalEndpoints(Subject):
             found.append(HealthRecord(aggregated(concerned), agent_service_record(service, self._settings.datacenter), checks_shown))
         return found
 
-    def _health_answer(self, request: Request, value: object, code: int, reason: str) -> Answer:
+    def _health_response(self, request: Request, value: object, code: int, reason: str) -> HttpResponse:
         headers = ((b"X-Consul-Reason", header_text(reason)),)
         if request.parameters.get("format") == "text" or prefers_text(request.headers):
-            return Answer(code, ((b"Content-Type", b"text/plain"), VARY, *headers), reason.encode())
+            return HttpResponse(code, ((b"Content-Type", b"text/plain"), VARY, *headers), reason.encode())
         return self._json(request, value, headers, status=code)
 
-    async def register_service(self, request: Request) -> Answer:
+    async def register_service(self, request: Request) -> HttpResponse:
         body = decode_body(request.body, AgentServiceBody)
         service, checks = agent_service(body)
         replace = optional_flag(request.parameters, "replace-existing-checks")
         await self._backends.agent.register_service(service, checks, replace_existing_checks=replace, token=body.token)
         return DONE
 
-    async def deregister_service(self, request: Request) -> Answer:
+    async def deregister_service(self, request: Request) -> HttpResponse:
         """Answers 200 also for an unknown service: Consul documents that nothing is done then."""
         if not request.tail:
             raise HttpError(400, "ServiceID missing")
         try:
             await self._backends.agent.deregister_service(request.tail)
         except NotFound:
-            return Answer(headers=((b"X-Rostra-Not-Registered", b"true"),))
+            return HttpResponse(headers=((b"X-Rostra-Not-Registered", b"true"),))
         return DONE
 
-    async def service_maintenance(self, request: Request) -> Answer:
+    async def service_maintenance(self, request: Request) -> HttpResponse:
         if not request.tail:
             raise HttpError(400, "Missing service ID")
         enable = required_flag(request.parameters, "enable")
@@ -251,7 +251,7 @@ class LocalEndpoints(Subject):
             raise HttpError(404, f'No service registered with ID "{request.tail}"') from None
         return DONE
 
-    async def register_check(self, request: Request) -> Answer:
+    async def register_check(self, request: Request) -> HttpResponse:
         body = decode_body(request.body, AgentCheckBody)
         if not body.name:
             raise HttpError(400, "Missing check name")
@@ -261,7 +261,7 @@ class LocalEndpoints(Subject):
             raise HttpError(400, f'ServiceID "{body.service_id}" does not exist') from None
         return DONE
 
-    async def deregister_check(self, request: Request) -> Answer:
+    async def deregister_check(self, request: Request) -> HttpResponse:
         """Answers 200 also for an unknown check: Consul documents that nothing is done then."""
         if not request.tail:
             raise HttpError(400, "CheckID missing")
@@ -269,20 +269,20 @@ class LocalEndpoints(Subject):
             await self._backends.agent.deregister_check(request.tail)
         return DONE
 
-    async def check_pass(self, request: Request) -> Answer:
+    async def check_pass(self, request: Request) -> HttpResponse:
         return await self._update(request.tail, HealthStatus.PASSING, request.parameters.get("note"))
 
-    async def check_warn(self, request: Request) -> Answer:
+    async def check_warn(self, request: Request) -> HttpResponse:
         return await self._update(request.tail, HealthStatus.WARNING, request.parameters.get("note"))
 
-    async def check_fail(self, request: Request) -> Answer:
+    async def check_fail(self, request: Request) -> HttpResponse:
         return await self._update(request.tail, HealthStatus.CRITICAL, request.parameters.get("note"))
 
-    async def check_update(self, request: Request) -> Answer:
+    async def check_update(self, request: Request) -> HttpResponse:
         body = decode_body(request.body, TtlBody)
         return await self._update(request.tail, check_status(body.status), body.output)
 
-    async def _update(self, check_id: str, status: HealthStatus, output: str) -> Answer:
+    async def _update(self, check_id: str, status: HealthStatus, output: str) -> HttpResponse:
         """Updates a TTL check. Programs register again when the check is unknown, so that status is one of Consul's."""
         try:
             await self._backends.agent.update_ttl(check_id, status, output)

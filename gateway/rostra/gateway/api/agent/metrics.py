@@ -1,4 +1,4 @@
-"""The answer of ``/v1/agent/metrics`` (https://developer.hashicorp.com/consul/api-docs/agent#view-metrics).
+"""The response of ``/v1/agent/metrics`` (https://developer.hashicorp.com/consul/api-docs/agent#view-metrics).
 
 The JSON form has the metrics of the node's processes since their start, in Consul's layout. Metrics that Consul has too have its names.
 """

@@ -8,32 +8,32 @@ from typing import Generic, TypeVar
 from rostra.common.model.changes import Command
 from rostra.errors import RostraError
 from rostra.gateway.api.base.remote_datacenters import Datacenters, other_datacenter
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpResponse
 from rostra.views.reader import Outcome, Writer
 
 CommandT = TypeVar("CommandT", bound=Command)
 
 
 class CommandEndpoint(Generic[CommandT]):
-    """``read`` makes the command from a request, and names the datacenter for it. ``answer`` makes the answer from its outcome, or raises
-    the error."""
+    """``read`` makes the command from a request, and names the datacenter for it. ``response`` makes the response from its outcome, or
+    raises the error."""
 
     def __init__(
         self,
         read: Callable[[Request], tuple[CommandT, str]],
-        answer: Callable[[Request, CommandT, Outcome], Answer],
+        response: Callable[[Request, CommandT, Outcome], HttpResponse],
         writer: Writer,
         datacenters: Datacenters,
         datacenter: str,
     ) -> None:
-        self.answer = answer
+        self.response = response
         self.read = read
         self._own = writer
         self._datacenters = datacenters
         self._datacenter = datacenter
 
-    async def handle(self, request: Request) -> Answer:
+    async def handle(self, request: Request) -> HttpResponse:
         """The endpoint."""
         command, datacenter = self.read(request)
         other = other_datacenter(datacenter, self._datacenter)
@@ -43,4 +43,4 @@ class CommandEndpoint(Generic[CommandT]):
             outcome = await writer.write(command)
         except RostraError as error:
             outcome = error
-        return self.answer(request, command, outcome)
+        return self.response(request, command, outcome)

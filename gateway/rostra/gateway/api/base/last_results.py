@@ -19,8 +19,8 @@ from rostra.common.loop.timeouts import timeout_in_steps
 from rostra.common.model.consistency import Contact
 from rostra.errors import Busy, NotServed, RostraError, Timeout, Unavailable
 from rostra.gateway.api.base.upstreams import Backends
-from rostra.gateway.http.answer import Header
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import Header
 from rostra.views.access.callers import TokenPermissions
 
 MAX_BYTES: Final = 16 << 20

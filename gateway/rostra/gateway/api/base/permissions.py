@@ -33,7 +33,7 @@ class On(enum.Enum):
 
 
 class Right(Struct, frozen=True):
-    """With ``hides``, a request without the right succeeds, but its answer lacks the entries. Of several permissions with ``either``, one
+    """With ``hides``, a request without the right succeeds, but its response lacks the entries. Of several permissions with ``either``, one
     suffices."""
 
     resource: Resource

@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 from typing import TypeVar
 
 from rostra.errors import BadRequest, Conflict
-from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.response import HttpError
 
 T = TypeVar("T")
 

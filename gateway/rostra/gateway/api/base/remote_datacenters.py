@@ -11,7 +11,7 @@ from typing import Protocol
 from rostra.common.model.consistency import Contact
 from rostra.common.model.coordinates import Coordinate
 from rostra.errors import NoPath
-from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.response import HttpError
 from rostra.gateway.reads.reads import contact_headers
 from rostra.views.access.callers import Callers
 from rostra.views.reader import BarrierReader, Writer

@@ -18,15 +18,15 @@ from rostra.common.first_use import first_use
 from rostra.common.listener.rates import Operation
 from rostra.common.model.topics import TopicKind
 from rostra.gateway.api.base.permissions import Right
-from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.request import Parameters, Request, check_namespace, check_partition
+from rostra.gateway.http.response import HttpResponse, StreamedResponse
 from rostra.gateway.reads.plain import KeyForm
 from rostra.gateway.reads.read import Read
 from rostra.gateway.settings import Limits
 
 T = TypeVar("T")
-Handler: TypeAlias = Callable[[Request], Awaitable[Answer | StreamedAnswer]]
+Handler: TypeAlias = Callable[[Request], Awaitable[HttpResponse | StreamedResponse]]
 PrepareRead: TypeAlias = Callable[[Request], Read | KeyForm | None]
 """Prepares a read from the request alone. Returns None if the request needs the handler."""
 Check: TypeAlias = Callable[[Request], None]
@@ -79,7 +79,7 @@ class Route(Struct, frozen=True):
     is_queued: bool = False
     """It uses the write queue, although its path does not do so at every gateway."""
     version: Callable[[], object] | None = None
-    """Returns a value that changes before the answer does, or None if unknown. While it stays the same, the last response is reused."""
+    """Returns a value that changes before the response does, or None if unknown. While it stays the same, the last response is reused."""
     read_view: Callable[[Request], Read | None] | None = None
     """Prepares the read of a key that is requested repeatedly."""
     is_trivial: bool = False
@@ -96,8 +96,8 @@ class Route(Struct, frozen=True):
     streams_body: bool = False
     """The body may have any length. The handler receives it as ``Request.stream``."""
 
-    answers: Sequence[str] = ()
-    """The media types of the answer. By default it is JSON for GET, and other methods answer without a body."""
+    responses: Sequence[str] = ()
+    """The media types of the response. By default it is JSON for GET, and other methods answer without a body."""
     refusals: Mapping[int, str] = {}
     """Statuses besides those that every route has, with their meaning."""
     verdicts: Mapping[int, str] = {}
@@ -127,8 +127,8 @@ class Route(Struct, frozen=True):
 
     @property
     def media_types(self) -> Sequence[str]:
-        """``answers``, or its default."""
-        return self.answers or (ANSWERS_JSON if self.method == "GET" else ())
+        """``responses``, or its default."""
+        return self.responses or (ANSWERS_JSON if self.method == "GET" else ())
 
     def is_long(self, body: bytes) -> bool:
         """Whether this body may take so long to convert that it must wait for its turn (``rostra.common.loop.time_slices``). Nothing may

@@ -10,10 +10,10 @@ from rostra.common.role_clients.catalog import CatalogClient
 from rostra.gateway.api.base.commands import CommandEndpoint, CommandT
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.upstreams import Backends
-from rostra.gateway.http.answer import Answer, Header
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.render import render_encoded
 from rostra.gateway.http.request import ReadOptions, Request, read_options
+from rostra.gateway.http.response import Header, HttpResponse
 from rostra.gateway.reads.reads import QuerySlots
 from rostra.gateway.settings import GatewaySettings
 from rostra.gateway.traffic import Traffic
@@ -50,13 +50,13 @@ class Subject:
         return read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
 
     def _command(
-        self, read: Callable[[Request], tuple[CommandT, str]], answer: Callable[[Request, CommandT, Outcome], Answer]
+        self, read: Callable[[Request], tuple[CommandT, str]], response: Callable[[Request, CommandT, Outcome], HttpResponse]
     ) -> CommandEndpoint[CommandT]:
-        return CommandEndpoint(read, answer, self._backends.writer, self._backends.datacenters, self._settings.datacenter)
+        return CommandEndpoint(read, response, self._backends.writer, self._backends.datacenters, self._settings.datacenter)
 
-    def _json(self, request: Request, value: object, headers: Sequence[Header] = (), *, status: int = 200) -> Answer:
+    def _json(self, request: Request, value: object, headers: Sequence[Header] = (), *, status: int = 200) -> HttpResponse:
         return render_encoded(request, encode_json(value), self._settings, status=status, headers=headers)
 
-    def _encoded(self, request: Request, body: bytes, headers: Sequence[Header] = (), *, status: int = 200) -> Answer:
-        """An answer with a body that is JSON on one line already."""
+    def _encoded(self, request: Request, body: bytes, headers: Sequence[Header] = (), *, status: int = 200) -> HttpResponse:
+        """A response with a body that is JSON on one line already."""
         return render_encoded(request, body, self._settings, status=status, headers=headers)

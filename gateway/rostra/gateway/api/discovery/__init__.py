@@ -1,7 +1,7 @@
 """``/v1/catalog`` and ``/v1/health``.
 
 ``catalog``      the routes and handlers of the reads, such as ``/v1/catalog/nodes``
-``lookups``      selects and orders the records of an answer; ``listings`` has a catalog do that
+``lookups``      selects and orders the records of a response; ``listings`` has a catalog do that
 ``fragments``    the JSON of one record, kept by its view
 ``records``      the JSON objects, in Consul's order and spelling; with ``check_fields``, the fields that checks have everywhere
 ``writes``       ``/v1/catalog/register`` and ``deregister``

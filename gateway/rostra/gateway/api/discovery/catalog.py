@@ -23,7 +23,6 @@ from rostra.gateway.api.base.route import DEFAULT_PLACE, Check, Rated, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery import lookups
 from rostra.gateway.api.discovery.fragments import Fragments
-from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.compression import accepts_gzip
 from rostra.gateway.http.render import is_pretty, required
 from rostra.gateway.http.request import (
@@ -36,6 +35,7 @@ from rostra.gateway.http.request import (
     read_options,
     with_max_stale,
 )
+from rostra.gateway.http.response import HttpResponse, StreamedResponse
 from rostra.gateway.reads.hidden import limited_topics
 from rostra.gateway.reads.large_lists import is_for_size
 from rostra.gateway.reads.lookup import Lookup
@@ -106,8 +106,8 @@ class CatalogRoutes(Subject):
         """The read that ``prepare`` returns for this datacenter; None if the request names another one."""
         return None if self._other(request) else prepare(self._own, request)
 
-    async def handle(self, prepare: Callable[[CatalogReads, Request], Read], request: Request) -> Answer | StreamedAnswer:
-        """The answer to the same read in the datacenter that the request names."""
+    async def handle(self, prepare: Callable[[CatalogReads, Request], Read], request: Request) -> HttpResponse | StreamedResponse:
+        """The response to the same read in the datacenter that the request names."""
         datacenter = self._other(request)
         reads, catalog = self._reach(datacenter)
         try:
@@ -115,7 +115,7 @@ class CatalogRoutes(Subject):
         except NoPath as error:
             raise no_path(error) from error
 
-    async def services(self, request: Request) -> Answer | StreamedAnswer:
+    async def services(self, request: Request) -> HttpResponse | StreamedResponse:
         """``/v1/catalog/services``, which may need two reads."""
         datacenter = self._other(request)
         if not datacenter:
@@ -156,7 +156,7 @@ class CatalogReads:
         options = self._discovery_options(request)
         return self.prepare(request, options, lookups.nodes(self._fragments, node_meta(request.parameters)), self._schemas.node)
 
-    async def services(self, request: Request) -> Answer | StreamedAnswer:
+    async def services(self, request: Request) -> HttpResponse | StreamedResponse:
         """With ``node-meta`` or a filter on more than names, this takes two reads: the names of the services, then their instances."""
         options, meta, text = self._discovery_options(request), node_meta(request.parameters), request.parameters.get("filter")
         whole = self.services_read(request)
@@ -166,8 +166,8 @@ class CatalogReads:
         listed = request.permissions.see((SERVICES_WITH_INSTANCES,))
         if self._reads.first_reads.may_skip_view(listed[0]) and (meta or not understands(text, SUMMARY)):
             names_read = self._reads.prepare(lookups.services(), options, permissions=request.permissions)
-            if answer := await self._reads.first_answer(self._read_by_catalog(request), names_read):
-                return answer
+            if response := await self._reads.first_response(self._read_by_catalog(request), names_read):
+                return response
         consistency = Consistency.STALE if options.cached else options.consistency
         most_instances = MANY_STALE_INSTANCES if consistency is Consistency.STALE else MANY_INSTANCES
         attempts = 0
@@ -175,8 +175,8 @@ class CatalogReads:
             try:
                 reading = await self._reads.reader.read(listed, consistency)
             except RostraError as error:
-                if is_for_size(error, consistency, self._reads.reader.contact) and (answer := await self._by_catalog(request)):
-                    return answer
+                if is_for_size(error, consistency, self._reads.reader.contact) and (response := await self._by_catalog(request)):
+                    return response
                 raise
             await take_turn("services by instances")  # many requests may have waited for the same barrier
             names = service_names(reading)
@@ -184,15 +184,15 @@ class CatalogReads:
             if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
                 return await self._reads.answer(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
             is_large = len(names) > MANY_SERVICES or count_instances(reading) > most_instances
-            if (is_large or attempts >= VIEW_ATTEMPTS) and (answer := await self._by_catalog(request)):
-                return answer
+            if (is_large or attempts >= VIEW_ATTEMPTS) and (response := await self._by_catalog(request)):
+                return response
             read = self.prepare(request, options, lookups.services_on(names, meta, text, match), None, cacheable=True)
-            answer = await self._reads.answer(read)
-            if isinstance(answer, StreamedAnswer) or set(names).issuperset(service_names(self._reads.reader.peek(listed) or reading)):
-                return answer
+            response = await self._reads.answer(read)
+            if isinstance(response, StreamedResponse) or set(names).issuperset(service_names(self._reads.reader.peek(listed) or reading)):
+                return response
             attempts += 1
 
-    async def _by_catalog(self, request: Request) -> Answer | StreamedAnswer | None:
+    async def _by_catalog(self, request: Request) -> HttpResponse | StreamedResponse | None:
         """The services with matching instances, as a catalog selects them; None if it is too old for that."""
         return await self._reads.without_views(self._read_by_catalog(request))
 

@@ -12,9 +12,9 @@ from rostra.gateway.api.base.last_results import LastResults, Rendered
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.api.base.subject import Context, Subject
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.request import Request, check_read_parameters
+from rostra.gateway.http.response import HttpResponse
 from rostra.views.access.callers import EVERYBODY
 
 
@@ -31,7 +31,7 @@ class DatacenterReads(Subject):
                   checks=(check_read_parameters,)),
         ]  # fmt: skip
 
-    async def datacenters(self, request: Request) -> Answer:
+    async def datacenters(self, request: Request) -> HttpResponse:
         """The list from a server, because a client agent is not in the WAN pool."""
         if "cached" not in request.parameters:
             return self._encoded(request, (await self._list()).body)

@@ -20,9 +20,9 @@ from rostra.gateway.api.base.permissions import OPERATOR_READ, SEE_NODES, SEE_SE
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import FILTERED, Answer, Header
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
+from rostra.gateway.http.response import FILTERED, Header, HttpResponse
 from rostra.gateway.reads.reads import LEVEL, contact_headers
 from rostra.v1 import catalog_pb2
 
@@ -39,7 +39,7 @@ class InventoryReads(Subject):
                   self.services, (SEE_SERVICES, SEE_NODES), (*blocking, "filter"), checks=DEFAULT_PLACE, refusals=OLD_SERVERS),
         ]  # fmt: skip
 
-    async def usage(self, request: Request) -> Answer:
+    async def usage(self, request: Request) -> HttpResponse:
         """With ``?global``, the index is that of the datacenter that is asked. The request fails if another one does not answer, because a
         sum without it would look complete."""
         options, asked = self._read_options(request), self._datacenter(request)
@@ -63,7 +63,7 @@ class InventoryReads(Subject):
         }
         return self._json(request, body, _headers(result, options))
 
-    async def services(self, request: Request) -> Answer:
+    async def services(self, request: Request) -> HttpResponse:
         options, datacenter = replace(self._read_options(request), filter=request.parameters.get("filter")), self._datacenter(request)
         with self._slot(options):
             result = await self._servers(request).list_inventory(options)

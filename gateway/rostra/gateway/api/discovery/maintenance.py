@@ -11,9 +11,9 @@ from rostra.errors import Conflict, Timeout, Unavailable, UnknownOutcome, Unsupp
 from rostra.gateway.api.base.permissions import WRITE_NODE, WRITE_SERVICE
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, required_flag
+from rostra.gateway.http.response import DONE, HttpError, HttpResponse
 from rostra.views.servers import MAY_BE_DONE
 from rostra.views.streams.writes import NOT_DONE
 
@@ -33,7 +33,7 @@ class MaintenanceEndpoints(Subject):
                   descriptions={"service": "The ID of one service. It needs service:write instead of node:write."}),
         ]  # fmt: skip
 
-    async def order(self, request: Request) -> Answer:
+    async def order(self, request: Request) -> HttpResponse:
         node, parameters = required(request.tail, "node name"), request.parameters
         enable = required_flag(parameters, "enable")
         # An empty variable in a script must not take the whole node out of use.

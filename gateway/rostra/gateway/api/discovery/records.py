@@ -1,7 +1,7 @@
 """The JSON objects of catalog and health answers, and their conversion from domain values. Order and spelling of the fields are Consul's.
 
 https://developer.hashicorp.com/consul/api-docs/catalog and …/health show each object. Whether a missing value is null, empty or left out
-follows the answers of a real Consul 1.8.7.
+follows the responses of a real Consul 1.8.7.
 
 A list converts 100,000 records. So their builders pass arguments by position, call nothing for a field that is not set, and share the maps
 of the domain values, which must not be changed.

@@ -41,7 +41,7 @@ from rostra.gateway.api.discovery.payloads import (
     RegisterBody,
     WeightsBody,
 )
-from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.response import HttpError
 
 SHORTEST_S: Final = 0.001
 """Durations are kept in milliseconds, so this is the shortest."""

@@ -16,18 +16,18 @@ from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.payloads import DeregisterBody, RegisterBody
 from rostra.gateway.api.discovery.registrations import deregistration, registration
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import decode_body
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpResponse
 from rostra.views.reader import Outcome
 
 
 class CatalogWrites(Subject):
-    """A refused write changes nothing. After the answer ``true``, the write is on disk at a majority of the servers, and reads here show
+    """A refused write changes nothing. After the response ``true``, the write is on disk at a majority of the servers, and reads here show
     it."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, parameters=("dc",), checks=DEFAULT_PLACE, answers=ANSWERS_JSON)
+        route = partial(Route, parameters=("dc",), checks=DEFAULT_PLACE, responses=ANSWERS_JSON)
         register, deregister = self._command(_registration, self._registered), self._command(_deregistration, self._written)
         either = (replace(WRITE_NODE, either=True), replace(WRITE_SERVICE, either=True))
         return [
@@ -38,12 +38,12 @@ class CatalogWrites(Subject):
                   body=DeregisterBody),
         ]  # fmt: skip
 
-    def _registered(self, request: Request, command: Registration, outcome: Outcome) -> Answer:
+    def _registered(self, request: Request, command: Registration, outcome: Outcome) -> HttpResponse:
         if isinstance(outcome, int):
             warn_about_dns_names(command.service)
         return self._written(request, command, outcome)
 
-    def _written(self, request: Request, _: Command, outcome: Outcome) -> Answer:
+    def _written(self, request: Request, _: Command, outcome: Outcome) -> HttpResponse:
         if isinstance(outcome, RostraError):
             raise outcome
         return self._encoded(request, b"true")

@@ -16,8 +16,8 @@ from rostra.gateway.api.acl.records import format_time, parse_time
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import FILTERED, Answer, HttpError
 from rostra.gateway.http.request import MAX_INDEX, Request
+from rostra.gateway.http.response import FILTERED, HttpError, HttpResponse
 from rostra.v1 import keys_pb2
 
 T = TypeVar("T")
@@ -37,7 +37,7 @@ _DESCRIPTIONS: Final = {
 
 class HistoryEndpoints(Subject):
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=DEFAULT_PLACE, refusals=OLD_SERVERS, answers=ANSWERS_JSON)
+        route = partial(Route, checks=DEFAULT_PLACE, refusals=OLD_SERVERS, responses=ANSWERS_JSON)
         operator, reads = partial(route, rated=Rated.OPERATOR), ("dc", "stale", "consistent")
         return [
             route("GET", f"{KEYS}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,
@@ -56,7 +56,7 @@ class HistoryEndpoints(Subject):
                      refusals={**OLD_SERVERS, 409: "The prefix is not enabled."}),
         ]  # fmt: skip
 
-    async def versions(self, request: Request) -> Answer:
+    async def versions(self, request: Request) -> HttpResponse:
         given = request.parameters
         asked = keys_pb2.ListKeyVersionsRequest(
             key=_name(request, KEYS), with_prefix="recurse" in given, without_values="no-values" in given, page=given.get("page")
@@ -82,12 +82,12 @@ class HistoryEndpoints(Subject):
         hides = asked.with_prefix and may_hide_keys(request.permissions.caller, asked.key)
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % page.meta.index), *([FILTERED] if hides else [])])
 
-    async def prefixes(self, request: Request) -> Answer:
+    async def prefixes(self, request: Request) -> HttpResponse:
         found = await _answer(self._backends.keys.of(self._other(request)).history_prefixes(self._options(request).consistency))
         body = {"Prefixes": [_prefix(each, each) for each in found.prefixes], "Bytes": found.bytes, "MaxBytes": found.max_bytes}
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % found.meta.index)])
 
-    async def change(self, verb: keys_pb2.HistoryVerb.ValueType, path: str, request: Request) -> Answer:
+    async def change(self, verb: keys_pb2.HistoryVerb.ValueType, path: str, request: Request) -> HttpResponse:
         if "recurse" in request.parameters and verb == keys_pb2.HISTORY_VERB_PURGE:  # or secrets would seem to be gone
             raise BadRequest("recurse is not possible: purge each key", field="recurse")
         keep = _number(request, "keep", 1, MAX_KEEP) if "keep" in request.parameters else 0

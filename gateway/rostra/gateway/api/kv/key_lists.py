@@ -15,11 +15,11 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyValue
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.gateway.api.kv.key_requests import key_of, separator_of
-from rostra.gateway.http.answer import JSON, VARY, Answer, HttpError, StreamedAnswer, filtered_if
 from rostra.gateway.http.encoding import indent_json, join_list
 from rostra.gateway.http.request import Parameters, Request, parse_index
+from rostra.gateway.http.response import JSON, VARY, HttpError, HttpResponse, StreamedResponse, filtered_if
 from rostra.gateway.reads.anonymous import NEEDS_TOKEN, needs_token_below
-from rostra.gateway.reads.key_values import keys_json, list_answer, list_body, names_json
+from rostra.gateway.reads.key_values import keys_json, list_body, list_response, names_json
 from rostra.gateway.reads.reads import contact_headers
 
 PIECE_BYTES: Final = 64 * 1024
@@ -28,8 +28,8 @@ PIECE_ITEMS: Final = 1024
 MAX_PAGE: Final = 2**32 - 1
 
 
-async def list_keys(keys: KeyValueClient, request: Request, consistency: Consistency, *, pretty: bool) -> Answer | StreamedAnswer:
-    """The answer to ``?recurse`` or ``?keys``. The parameters ``start-after`` and ``limit`` select a part of the list; Consul has no such
+async def list_keys(keys: KeyValueClient, request: Request, consistency: Consistency, *, pretty: bool) -> HttpResponse | StreamedResponse:
+    """The response to ``?recurse`` or ``?keys``. The parameters ``start-after`` and ``limit`` select a part of the list; Consul has no such
     parameters."""
     parameters, prefix = request.parameters, key_of(request)
     names_only = "keys" in parameters
@@ -49,8 +49,8 @@ async def list_keys(keys: KeyValueClient, request: Request, consistency: Consist
     nothing: list[bytes] = []
     first, second = await anext(pieces, nothing), await anext(pieces, nothing)
     if second:
-        return StreamedAnswer((JSON, VARY, *headers), _stream(first, second, pieces, pretty=pretty), has_end=True)
-    return list_answer(list_body(first) if first or prefix or not names_only else b"[]", pretty, headers)
+        return StreamedResponse((JSON, VARY, *headers), _stream(first, second, pieces, pretty=pretty), has_end=True)
+    return list_response(list_body(first) if first or prefix or not names_only else b"[]", pretty, headers)
 
 
 def _limit(parameters: Parameters) -> int:

@@ -1,4 +1,4 @@
-"""Reads of keys and sessions from views, as pure functions: which topic an answer needs, and how it is made (see ``lookups``).
+"""Reads of keys and sessions from views, as pure functions: which topic a response needs, and how it is made (see ``lookups``).
 
 A server of version 0.2 sends a larger topic than that of a lookup (``for_older_server``). So each lookup selects its rows itself.
 """
@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Sequence
 from rostra.common.model.keys import KeyValue, key_bytes
 from rostra.common.model.sessions import Session
 from rostra.common.model.topics import SESSIONS_TOPIC, Entry, Topic, TopicKind, key_names_topic, key_topic, keys_topic
-from rostra.gateway.api.kv.session_records import session_json, sessions_answer
-from rostra.gateway.http.answer import Answer, Header
+from rostra.gateway.api.kv.session_records import session_json, sessions_response
 from rostra.gateway.http.encoding import join_list
-from rostra.gateway.reads.key_values import cut_name, key_json, key_name, list_answer, list_body, raw_answer, raw_body
+from rostra.gateway.http.response import Header, HttpResponse
+from rostra.gateway.reads.key_values import cut_name, key_json, key_name, list_body, list_response, raw_body, raw_response
 from rostra.gateway.reads.lookup import Lookup, Row, Views
 
 
@@ -44,7 +44,7 @@ def key(name: bytes, *, is_raw: bool) -> Lookup:
         """A key that was restored from Consul's file is older than its view. Clients have the index of the key."""
         return next((entry.value.modify_index for entry in views[0].entries() if isinstance(entry.value, KeyValue)), 0)
 
-    return Lookup((key_topic(name),), ("key", is_raw), rows, shape, present=raw_answer if is_raw else list_answer, since=since)
+    return Lookup((key_topic(name),), ("key", is_raw), rows, shape, present=raw_response if is_raw else list_response, since=since)
 
 
 def key_tree(prefix: bytes) -> Lookup:
@@ -56,13 +56,13 @@ def key_tree(prefix: bytes) -> Lookup:
         lambda _views, encoded: list_body(encoded),
         lambda views: list_body(views[0].fragments(render_key)),
         is_heavy=True,
-        present=list_answer,
+        present=list_response,
     )
 
 
 def key_names(prefix: bytes, separator: bytes) -> Lookup:
-    """``/v1/kv/PREFIX?keys``. Like in Consul, a query wakes when a value changes, although the answer does not show it. So the body begins
-    with the index of the view."""
+    """``/v1/kv/PREFIX?keys``. Like in Consul, a query wakes when a value changes, although the response does not show it. So the body
+    begins with the index of the view."""
 
     def rows(views: Views) -> Iterable[Row]:
         last = None
@@ -76,14 +76,14 @@ def key_names(prefix: bytes, separator: bytes) -> Lookup:
         """Only the whole store may have an empty list; other prefixes without keys are 404."""
         return b"%d\n" % views[0].index + (join_list(names) if names or not prefix else b"")
 
-    def present(body: bytes, pretty: bool, headers: Sequence[Header]) -> Answer:
-        return list_answer(body.partition(b"\n")[2], pretty, headers)
+    def present(body: bytes, pretty: bool, headers: Sequence[Header]) -> HttpResponse:
+        return list_response(body.partition(b"\n")[2], pretty, headers)
 
     return Lookup((key_names_topic(prefix, separator),), ("names", separator), rows, shape, is_heavy=True, present=present)
 
 
 def either(first: Lookup, second: Lookup) -> Lookup:
-    """The answer of ``first`` while its topic has keys, else that of ``second``. Both are of one kind, and have one topic."""
+    """The response of ``first`` while its topic has keys, else that of ``second``. Both are of one kind, and have one topic."""
 
     def chosen(views: Views) -> tuple[Lookup, Views]:
         return (first, views[:1]) if len(views[0]) else (second, views[1:])
@@ -120,7 +120,7 @@ def session(session_id: str) -> Lookup:
             yield Row(entry.value, entry.value.node, render_session(entry))
 
     topic = Topic(TopicKind.SESSION, session_id)
-    return Lookup((topic,), "session", rows, lambda _views, encoded: join_list(encoded), present=sessions_answer)
+    return Lookup((topic,), "session", rows, lambda _views, encoded: join_list(encoded), present=sessions_response)
 
 
 def _sessions(topic: Topic, name: object, is_wanted: Callable[[Session], bool]) -> Lookup:
@@ -130,7 +130,7 @@ def _sessions(topic: Topic, name: object, is_wanted: Callable[[Session], bool]) 
             if is_wanted(entry.value):
                 yield Row(entry.value, entry.value.node, encoded)
 
-    return Lookup((topic,), ("sessions", name), rows, lambda _views, encoded: join_list(encoded), present=sessions_answer)
+    return Lookup((topic,), ("sessions", name), rows, lambda _views, encoded: join_list(encoded), present=sessions_response)
 
 
 def _rows(render: Callable[[Entry], bytes]) -> Callable[[Views], Iterable[Row]]:

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.gateway.api.kv.session_requests import session_id
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.request import MAX_INDEX, Parameters, Request, clean_path
+from rostra.gateway.http.response import HttpError
 
 PREFIX: Final = b"/v1/kv/"
 _CONDITIONS: Final = {"cas": KeyVerb.CAS, "acquire": KeyVerb.LOCK, "release": KeyVerb.UNLOCK}

@@ -21,10 +21,10 @@ from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv import watched
 from rostra.gateway.api.kv.key_lists import list_keys
 from rostra.gateway.api.kv.key_requests import delete_operation, is_list, put_operation, required_key, separator_of, with_clean_key
-from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer, header_text
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.render import is_pretty
 from rostra.gateway.http.request import READ_PARAMETERS, ReadOptions, Request, check_read_parameters
+from rostra.gateway.http.response import Header, HttpError, HttpResponse, StreamedResponse, header_text
 from rostra.gateway.reads.plain import KeyForm
 from rostra.gateway.reads.read import Read
 from rostra.views.reader import Outcome
@@ -39,7 +39,7 @@ class KeyEndpoints(Subject):
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, checks=DEFAULT_PLACE, refusals=UNKNOWN_NAME)
-        write = partial(route, checks=(*DEFAULT_PLACE, check_read_parameters), answers=ANSWERS_JSON)
+        write = partial(route, checks=(*DEFAULT_PLACE, check_read_parameters), responses=ANSWERS_JSON)
         put = self._command(lambda request: (put_operation(request), request.parameters.get("dc")), self._written)
         delete = self._command(lambda request: (delete_operation(request), request.parameters.get("dc")), self._written)
         write_key = (Right(Resource.KEY, WRITE, On.PATH),)
@@ -47,7 +47,7 @@ class KeyEndpoints(Subject):
             route("GET", "/v1/kv/{key}", "Shows a key, or all keys with a prefix.", self.get, (Right(Resource.KEY, READ, On.PATH),),
                   (*READ_PARAMETERS, "raw", "recurse", "keys", "separator", "start-after", "limit"), self.read,
                   permissions_if=(lambda request: is_list(request.parameters), (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
-                  answers=(JSON_TYPE, TEXT_TYPE), read_view=partial(self._catalog.read, watched.keys)),
+                  responses=(JSON_TYPE, TEXT_TYPE), read_view=partial(self._catalog.read, watched.keys)),
             write("PUT", "/v1/kv/{key}", "Writes a key. The body is the value.", put.handle, write_key,
                   ("dc", "flags", "cas", "acquire", "release"), body_type=PAYLOAD_TYPE,
                   body_limit=lambda limits: BodyLimit(limits.value_bytes, "kv_max_value_size")),
@@ -64,7 +64,7 @@ class KeyEndpoints(Subject):
             return None
         return self._form(request, options)
 
-    async def get(self, request: Request) -> Answer | StreamedAnswer:
+    async def get(self, request: Request) -> HttpResponse | StreamedResponse:
         """All reads."""
         options = self._options(request)
         if options.index:
@@ -73,15 +73,15 @@ class KeyEndpoints(Subject):
         if clean is None:
             return await self._ask(request, options)
         try:
-            answer = await self._ask(request, options)
+            response = await self._ask(request, options)
         except PermissionDenied:  # a rule for the clean name need not cover the name as written
             return await self._ask(clean, options)
-        if isinstance(answer, Answer) and answer.status == 404:
+        if isinstance(response, HttpResponse) and response.status == 404:
             with suppress(PermissionDenied):
                 return await self._ask(clean, options)
-        return answer
+        return response
 
-    async def _ask(self, request: Request, options: ReadOptions) -> Answer | StreamedAnswer:
+    async def _ask(self, request: Request, options: ReadOptions) -> HttpResponse | StreamedResponse:
         """A read that does not block, of exactly the name in the request."""
         datacenter = self._other(request)
         if is_list(request.parameters):
@@ -107,8 +107,8 @@ class KeyEndpoints(Subject):
             separator=separator_of(parameters) if "keys" in parameters else b"",
         )
 
-    def _written(self, request: Request, _: KeyOperation, outcome: Outcome) -> Answer:
-        """The answer is ``true`` with the index of the write, or ``false`` with the reason."""
+    def _written(self, request: Request, _: KeyOperation, outcome: Outcome) -> HttpResponse:
+        """The response is ``true`` with the index of the write, or ``false`` with the reason."""
         headers: list[Header]
         match outcome:
             case int():

@@ -8,8 +8,8 @@ from msgspec import UNSET, Struct, UnsetType, field
 
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.sessions import Session
-from rostra.gateway.http.answer import Answer, Header, json_answer
 from rostra.gateway.http.encoding import encode_json, indent_json
+from rostra.gateway.http.response import Header, HttpResponse, json_response
 
 
 class ServiceCheckRecord(Struct, rename="pascal"):
@@ -55,6 +55,6 @@ def session_json(session: Session) -> bytes:
     return encode_json(record)
 
 
-def sessions_answer(body: bytes, pretty: bool, headers: Sequence[Header]) -> Answer:
-    """The answer with a list of sessions, which may be empty."""
-    return json_answer(indent_json(body) if pretty else body, headers=headers)
+def sessions_response(body: bytes, pretty: bool, headers: Sequence[Header]) -> HttpResponse:
+    """The response with a list of sessions, which may be empty."""
+    return json_response(indent_json(body) if pretty else body, headers=headers)

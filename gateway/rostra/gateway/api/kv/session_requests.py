@@ -15,8 +15,8 @@ from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.sessions import Session, SessionBehavior
 from rostra.common.text.durations import parse_duration
 from rostra.gateway.api.discovery.registrations import duration_problem
-from rostra.gateway.http.answer import Header, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
+from rostra.gateway.http.response import Header, HttpError
 
 DEFAULT_LOCK_DELAY_NS: Final = 15 * 10**9
 MAX_LOCK_DELAY_NS: Final = 60 * 10**9

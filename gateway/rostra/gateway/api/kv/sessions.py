@@ -16,9 +16,9 @@ from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv import watched
 from rostra.gateway.api.kv.session_records import session_json
 from rostra.gateway.api.kv.session_requests import SessionBody, names_node, new_session, required_session_id
-from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.encoding import join_list
 from rostra.gateway.http.request import Request, check_read_parameters
+from rostra.gateway.http.response import HttpError, HttpResponse
 
 
 class SessionEndpoints(Subject):
@@ -26,7 +26,7 @@ class SessionEndpoints(Subject):
 
     def routes(self, catalog: CatalogRoutes) -> Sequence[Route]:
         write = partial(Route, permissions=(Right(Resource.SESSION, WRITE, On.ELSEWHERE),), parameters=("dc",),
-                        checks=(*DEFAULT_PLACE, check_read_parameters), answers=ANSWERS_JSON)  # fmt: skip
+                        checks=(*DEFAULT_PLACE, check_read_parameters), responses=ANSWERS_JSON)  # fmt: skip
         of_node = Right(Resource.SESSION, READ, On.PATH, hides=True)
         return [
             catalog.route("/v1/session/info/{session}", "Shows a session.", watched.session, (SEE_SESSIONS,)),
@@ -37,7 +37,7 @@ class SessionEndpoints(Subject):
             write("PUT", "/v1/session/renew/{session}", "Renews a session.", self.renew, rated=Rated.NEVER, refusals=UNKNOWN_NAME),
         ]
 
-    async def create(self, request: Request) -> Answer:
+    async def create(self, request: Request) -> HttpResponse:
         """At a replica, the default node is the client's virtual node. If that cannot take the session, it is a server."""
         replica = self._backends.replica
         if replica is not None and not self._other(request) and not names_node(request.body):
@@ -48,12 +48,12 @@ class SessionEndpoints(Subject):
         session_id, _ = await refused_as_in_consul(self._backends.sessions.of(self._other(request)).create(session))
         return self._json(request, {"ID": session_id})
 
-    async def destroy(self, request: Request) -> Answer:
+    async def destroy(self, request: Request) -> HttpResponse:
         """Answers ``true`` also for an unknown session."""
         await refused_as_in_consul(self._backends.sessions.of(self._other(request)).destroy(required_session_id(request.tail)))
         return self._json(request, True)
 
-    async def renew(self, request: Request) -> Answer:
+    async def renew(self, request: Request) -> HttpResponse:
         """The header says when the session really ends. By default that is after twice its time to live."""
         session_id = required_session_id(request.tail)
         try:

@@ -25,9 +25,9 @@ from rostra.common.model.keys import (
 from rostra.common.text.base64_text import decode_base64
 from rostra.gateway.api.discovery.payloads import ONE_PLACE, CatalogCheckBody, CatalogServiceBody, LocalityBody
 from rostra.gateway.api.discovery.registrations import catalog_check, catalog_service, locality, refuse_session_type
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import MAX_INDEX
+from rostra.gateway.http.response import HttpError
 
 Number = Annotated[int, Meta(ge=0)]
 """A number of 64 bits; ``_in_range`` checks the upper end."""
@@ -110,7 +110,7 @@ class OperationBody(Body):
 
 class ParsedTransaction(NamedTuple):
     """A transaction, and the errors of operations with a verb that does not exist. ``only_reads`` as Consul sees it, which chooses the form
-    of the answer."""
+    of the response."""
 
     transaction: Transaction
     errors: Sequence[OperationError]

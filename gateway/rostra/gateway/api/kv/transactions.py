@@ -22,20 +22,20 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.records import check_record, node_record, service_record
 from rostra.gateway.api.kv.key_lists import PIECE_BYTES, PIECE_ITEMS
 from rostra.gateway.api.kv.transaction_requests import OperationBody, parse_transaction
-from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer, filtered_if
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.encoding import encode_json, indent_json, join_list
 from rostra.gateway.http.render import is_pretty
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import Header, HttpError, HttpResponse, StreamedResponse, filtered_if
 from rostra.gateway.reads.key_values import key_json
 from rostra.gateway.reads.reads import contact_headers
 
 _PLACE: Final = b'"results"'
-"""Stands for the results in the frame of a long answer."""
+"""Stands for the results in the frame of a long response."""
 
 
 class TransactionEndpoint(Subject):
-    """The answer has one of two forms: a transaction that only reads also says how fresh it is."""
+    """The response has one of two forms: a transaction that only reads also says how fresh it is."""
 
     def routes(self) -> Sequence[Route]:
         # for each write; what may not be read is left out
@@ -43,10 +43,10 @@ class TransactionEndpoint(Subject):
         return [
             Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, permissions, ("dc", "stale", "consistent"),
                   body=OperationBody, is_list=True, body_limit=lambda limits: BodyLimit(limits.transaction_bytes, "txn_max_req_len"),
-                  answers=ANSWERS_JSON, verdicts={409: "An operation failed, and nothing was changed."}),
+                  responses=ANSWERS_JSON, verdicts={409: "An operation failed, and nothing was changed."}),
         ]  # fmt: skip
 
-    async def apply(self, request: Request) -> Answer | StreamedAnswer:
+    async def apply(self, request: Request) -> HttpResponse | StreamedResponse:
         options, datacenter = self._options(request), self._other(request)
         transaction, errors, only_reads = parse_transaction(request.body)
         if (errors := errors or find_errors(transaction)) or not transaction.operations:
@@ -64,7 +64,7 @@ class TransactionEndpoint(Subject):
 
     async def _read(
         self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str, hidden: Sequence[Header]
-    ) -> Answer | StreamedAnswer:
+    ) -> HttpResponse | StreamedResponse:
         """A short answer has its length. A long one is sent while its parts arrive."""
         time_slice = await begin_request()
         results: list[bytes] = []
@@ -73,7 +73,9 @@ class TransactionEndpoint(Subject):
             if len(results) >= PIECE_ITEMS or sum(map(len, results)) >= PIECE_BYTES:
                 frame = self._answer(request, [_PLACE], (), datacenter, hidden, only_reads=True)
                 pieces = self._pieces(results + self._records(part, datacenter), parts, time_slice, datacenter)
-                return StreamedAnswer(frame.headers, _in_frame(frame.body, pieces, pretty=is_pretty(request, self._settings)), has_end=True)
+                return StreamedResponse(
+                    frame.headers, _in_frame(frame.body, pieces, pretty=is_pretty(request, self._settings)), has_end=True
+                )
             results += self._records(part, datacenter)
             errors += part.errors
         return self._answer(request, results, errors, datacenter, hidden, only_reads=True)
@@ -101,7 +103,7 @@ class TransactionEndpoint(Subject):
         hidden: Sequence[Header] = (),
         *,
         only_reads: bool,
-    ) -> Answer:
+    ) -> HttpResponse:
         body = b'{"Results":%b,"Errors":%b' % ((b"null", _errors(errors)) if errors else (join_list(results), b"null"))
         if not only_reads:
             return self._encoded(request, body + b"}", hidden, status=409 if errors else 200)
@@ -114,7 +116,7 @@ class TransactionEndpoint(Subject):
 
 
 async def _in_frame(frame: bytes, pieces: AsyncGenerator[list[bytes], None], *, pretty: bool) -> AsyncIterator[bytes]:
-    """The answer ``frame``, with the results instead of ``_PLACE``."""
+    """The response ``frame``, with the results instead of ``_PLACE``."""
     start, _, end = frame.partition(_PLACE)
     async with aclosing(pieces):
         async for piece in pieces:

@@ -12,9 +12,9 @@ from rostra.gateway.api.discovery.catalog import CatalogReads
 from rostra.gateway.api.kv import key_lookups
 from rostra.gateway.api.kv.key_requests import is_list, key_of, required_key, separator_of, with_clean_key
 from rostra.gateway.api.kv.session_requests import required_session_id
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpError
 from rostra.gateway.reads.lookup import Lookup
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import contact_headers

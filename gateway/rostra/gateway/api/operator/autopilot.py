@@ -17,9 +17,9 @@ from rostra.errors import Conflict
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import MAX_INDEX, Request, check_read_parameters, parse_index
+from rostra.gateway.http.response import HttpError, HttpResponse
 from rostra.version import as_consul
 
 UNHEALTHY = 429
@@ -108,13 +108,13 @@ class AutopilotEndpoints(Subject):
         return [
             read("GET", f"{path}/configuration", "Shows the autopilot configuration.", self.configuration),
             route("PUT", f"{path}/configuration", "Changes the autopilot configuration.", self.set_configuration, OPERATOR_WRITE,
-                  ("dc", "cas"), body=ConfigurationBody, answers=ANSWERS_JSON),
+                  ("dc", "cas"), body=ConfigurationBody, responses=ANSWERS_JSON),
             read("GET", f"{path}/health", "Shows the health of the servers.", self.health,
                  verdicts={UNHEALTHY: "A server is unhealthy, or a limit is reached."}),
             read("GET", f"{path}/state", "Shows the state of the servers in autopilot.", self.state),
         ]  # fmt: skip
 
-    async def configuration(self, request: Request) -> Answer:
+    async def configuration(self, request: Request) -> HttpResponse:
         state = await self._servers(request).get_autopilot()
         found = state.configuration
         record = ConfigurationBody(
@@ -130,8 +130,8 @@ class AutopilotEndpoints(Subject):
         )
         return self._json(request, record)
 
-    async def set_configuration(self, request: Request) -> Answer:
-        """With ``cas``, the write succeeds only if the configuration has this modify index. The answer is true or false."""
+    async def set_configuration(self, request: Request) -> HttpResponse:
+        """With ``cas``, the write succeeds only if the configuration has this modify index. The response is true or false."""
         change = AutopilotChange(_configuration(decode_body(request.body, ConfigurationBody, BAD_CONFIGURATION)), _cas(request))
         try:
             await self._servers(request).set_autopilot(change)
@@ -139,13 +139,13 @@ class AutopilotEndpoints(Subject):
             return self._json(request, False)
         return self._json(request, True)
 
-    async def health(self, request: Request) -> Answer:
+    async def health(self, request: Request) -> HttpResponse:
         """The status is 429 if a server is unhealthy."""
         state = await self._servers(request).get_autopilot()
         record = HealthRecord(state.healthy, state.failure_tolerance, [_server(server) for server in state.servers])
         return self._json(request, record, status=200 if state.healthy else UNHEALTHY)
 
-    async def state(self, request: Request) -> Answer:
+    async def state(self, request: Request) -> HttpResponse:
         state = await self._servers(request).get_autopilot()
         record = StateRecord(
             healthy=state.healthy,
@@ -232,7 +232,7 @@ def _state_server(server: AutopilotServer) -> StateServerRecord:
 
 
 def _contact(server: AutopilotServer) -> str:
-    """Always a duration, because Go clients refuse the whole answer otherwise."""
+    """Always a duration, because Go clients refuse the whole response otherwise."""
     return format_duration(server.last_contact_ms / 1000) if server.last_contact_ms is not None else NEVER
 
 

@@ -29,9 +29,9 @@ from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import MAX_SCOPES, Changes, NodeCoordinates
-from rostra.gateway.http.answer import DONE, Answer, Header, HttpError, filtered_if
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request, check_partition, check_read_parameters
+from rostra.gateway.http.response import DONE, Header, HttpError, HttpResponse, filtered_if
 from rostra.gateway.reads.reads import JITTER_FRACTION, contact_headers
 from rostra.views.access.callers import present_caller
 
@@ -111,7 +111,7 @@ class CoordinateEndpoints(Subject):
                   ("dc",), checks=(check_partition,), body=CoordinateBody),
         ]  # fmt: skip
 
-    async def datacenters(self, request: Request) -> Answer:
+    async def datacenters(self, request: Request) -> HttpResponse:
         """The servers in the WAN pool, by datacenter: member names there end in ``.DATACENTER``."""
         areas: dict[str, list[NodeCoordinateRecord]] = {}
         for name, coordinate in sorted((await self._wan_coordinates()).items()):
@@ -128,22 +128,22 @@ class CoordinateEndpoints(Subject):
                 raise
             return coordinates
 
-    async def nodes(self, request: Request) -> Answer:
+    async def nodes(self, request: Request) -> HttpResponse:
         index, found = await self._found(request, None)
         visible = await self._visible(request, found)
         # The servers of another datacenter have left out the hidden nodes already.
         hides = request.permissions.caller.hides_any(Resource.NODE) if self._other(request) else len(visible) < len(found)
         return self._answer(request, index, visible, *filtered_if(hides))
 
-    async def node(self, request: Request) -> Answer:
+    async def node(self, request: Request) -> HttpResponse:
         """404 for a node without a coordinate."""
         if (caller := await self._caller(request)) is not None:
             caller.require(Resource.NODE, Level.READ, request.tail)
         index, found = await self._found(request, request.tail)
         found = await self._visible(request, found)  # the name in the path may differ in case
-        return self._answer(request, index, found) if found else Answer(404)
+        return self._answer(request, index, found) if found else HttpResponse(404)
 
-    async def update(self, request: Request) -> Answer:
+    async def update(self, request: Request) -> HttpResponse:
         """Sets the coordinate of a node without an agent; the program that monitors the node calls this. As in Consul, an update for an
         unregistered node is ignored."""
         body = decode_body(request.body, CoordinateBody)
@@ -199,7 +199,7 @@ class CoordinateEndpoints(Subject):
             changes.take(coordinates, loop.time(), time.time())
         return changes
 
-    def _answer(self, request: Request, index: int, found: list[NodeCoordinateRecord], *headers: Header) -> Answer:
+    def _answer(self, request: Request, index: int, found: list[NodeCoordinateRecord], *headers: Header) -> HttpResponse:
         return self._json(request, found, (*contact_headers(index, self._backends.reader.contact), *headers))
 
 

@@ -23,9 +23,9 @@ from rostra.gateway.api.base.permissions import READ, WRITE, Right
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request
+from rostra.gateway.http.response import DONE, HttpError, HttpResponse
 from rostra.views.access.callers import present_caller
 
 RELAY_FACTOR_MAX: Final = 5
@@ -71,7 +71,7 @@ class KeyringEndpoints(Subject):
             change("DELETE", path, "Removes a gossip key.", partial(self.change, KeyAction.REMOVE)),
         ]
 
-    async def list_keys(self, request: Request) -> Answer:
+    async def list_keys(self, request: Request) -> HttpResponse:
         """The keys of both pools. ``local-only`` omits the WAN pool; a client agent is not in it and shows only the LAN pool."""
         factor, local_only = _relay_factor(request.parameters), _local_only(request.parameters)
         await self._require(GossipOperation.LIST_KEYS, "Reading keyring denied by ACLs")
@@ -84,7 +84,7 @@ class KeyringEndpoints(Subject):
         ]
         return self._json(request, records)
 
-    async def change(self, action: KeyAction, request: Request) -> Answer:
+    async def change(self, action: KeyAction, request: Request) -> HttpResponse:
         """A client agent changes the LAN pool itself. Then a server repeats that in the WAN pool. Then each other datacenter
         repeats it in its LAN pool. If the log has the keys, one change is for both pools."""
         key, factor = _key(request.body), _relay_factor(request.parameters)
@@ -112,7 +112,7 @@ class KeyringEndpoints(Subject):
 
     async def _finish_elsewhere(
         self, here: Sequence[KeyChange | _Problems], names: Iterable[str], action: KeyAction, key: bytes, factor: int
-    ) -> Answer:
+    ) -> HttpResponse:
         """Repeats the change in the other datacenters. An older one causes only a warning, so that scripts work during an upgrade."""
         older: list[str] = []
 
@@ -129,7 +129,7 @@ class KeyringEndpoints(Subject):
         if not older:
             return DONE
         warning = f"the LAN keys of {', '.join(sorted(older))} are unchanged, because a server is older than 0.7: repeat the command there"
-        return Answer(headers=(*DONE.headers, (b"X-Rostra-Warning", warning.encode())))
+        return HttpResponse(headers=(*DONE.headers, (b"X-Rostra-Warning", warning.encode())))
 
     async def _require(self, operation: GossipOperation, refusal: str) -> None:
         """Raises 500 if the token of the request lacks the right, as in Consul."""

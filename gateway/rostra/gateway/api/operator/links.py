@@ -14,9 +14,9 @@ from rostra.gateway.api.acl.records import format_time
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpResponse
 
 
 class InviteLinkBody(Body):
@@ -58,7 +58,7 @@ class LinkEndpoints(Subject):
     """The catalog checks the permissions of each request."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, parameters=("dc",), rated=Rated.OPERATOR, answers=ANSWERS_JSON, refusals=OLD_SERVERS)
+        route = partial(Route, parameters=("dc",), rated=Rated.OPERATOR, responses=ANSWERS_JSON, refusals=OLD_SERVERS)
         delete = partial(route, "DELETE", refusals=OLD_SERVERS | UNKNOWN_NAME)
         return [
             route("GET", "/v1/links", "Lists the links to and from other clusters.", self.list, ACL_READ),
@@ -68,10 +68,10 @@ class LinkEndpoints(Subject):
             delete("/v1/links/outbound/{link}", "Removes a link to another cluster.", self.remove, ACL_WRITE),
         ]
 
-    async def list(self, request: Request) -> Answer:
+    async def list(self, request: Request) -> HttpResponse:
         return self._json(request, [_record(each) for each in await self._client(request).links()])
 
-    async def invite(self, request: Request) -> Answer:
+    async def invite(self, request: Request) -> HttpResponse:
         body = decode_body(request.body or b"{}", InviteLinkBody)
         try:
             ttl_ns = min(max(round(parse_duration(body.ttl) * 1e9), 1), 2**62) if body.ttl else 0
@@ -80,15 +80,15 @@ class LinkEndpoints(Subject):
         offer = await self._client(request).invite(request.tail, body.policies, ttl_ns)
         return self._json(request, OfferRecord(offer.invitation, format_time(offer.expires_ns), offer.warnings))
 
-    async def add(self, request: Request) -> Answer:
+    async def add(self, request: Request) -> HttpResponse:
         body = decode_body(request.body or b"{}", AddLinkBody)
         return self._json(request, _record(await self._client(request).add(body.invitation, body.name, body.servers)))
 
-    async def revoke(self, request: Request) -> Answer:
+    async def revoke(self, request: Request) -> HttpResponse:
         await self._client(request).revoke(request.tail)
         return self._json(request, True)
 
-    async def remove(self, request: Request) -> Answer:
+    async def remove(self, request: Request) -> HttpResponse:
         await self._client(request).remove(request.tail)
         return self._json(request, True)
 

@@ -26,7 +26,7 @@ MAX_SCOPES: Final = 8
 
 
 class _Told:
-    """The last answer of the catalog."""
+    """The last response of the catalog."""
 
     def __init__(self) -> None:
         self.coordinates: Mapping[str, Coordinate] = {}

@@ -13,8 +13,8 @@ from rostra.errors import BadRequest
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.request import Request, check_read_parameters, is_set
+from rostra.gateway.http.response import DONE, HttpError, HttpResponse
 
 PROTOCOL_VERSION: Final = "3"
 """Consul's number for Raft with members that are identified by ID, as here."""
@@ -40,7 +40,7 @@ class ConfigurationRecord(Struct, rename="pascal"):
 
 
 class TransferRecord(Struct, rename="pascal"):
-    """The answer after a transfer of leadership. A failed transfer gives an error instead."""
+    """The response after a transfer of leadership. A failed transfer gives an error instead."""
 
     success: bool
 
@@ -56,15 +56,15 @@ class RaftOperator(Subject):
             route("DELETE", "/v1/operator/raft/peer", "Removes a server from the Raft configuration.", self.remove_peer, OPERATOR_WRITE,
                   ("dc", "id", "address")),
             route("POST", "/v1/operator/raft/transfer-leader", "Transfers leadership to another server.", self.transfer_leader,
-                  OPERATOR_WRITE, ("dc", "id"), answers=ANSWERS_JSON),
+                  OPERATOR_WRITE, ("dc", "id"), responses=ANSWERS_JSON),
         ]  # fmt: skip
 
-    async def configuration(self, request: Request) -> Answer:
+    async def configuration(self, request: Request) -> HttpResponse:
         found = await self._servers(request).get_servers(from_leader=not is_set(request.parameters, "stale"))
         servers = [_record(member, found.leader_id) for member in found.members]
         return self._json(request, ConfigurationRecord(servers, found.index))
 
-    async def remove_peer(self, request: Request) -> Answer:
+    async def remove_peer(self, request: Request) -> HttpResponse:
         """Removes the server with this ``id`` or ``address``. If a node has several stores, ``id`` names one as ``NODE/STORE``."""
         node_id, address = request.parameters.get("id"), request.parameters.get("address")
         if node_id and address:
@@ -77,7 +77,7 @@ class RaftOperator(Subject):
         await catalog.remove_server(member)
         return DONE
 
-    async def transfer_leader(self, request: Request) -> Answer:
+    async def transfer_leader(self, request: Request) -> HttpResponse:
         """Transfers leadership to the server with this ``id``, or to the most up-to-date voter."""
         catalog, node_id = self._servers(request), request.parameters.get("id")
         if node_id:

@@ -18,9 +18,9 @@ from rostra.gateway.api.acl.records import format_time
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, READ, WRITE, Right
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import HttpResponse
 from rostra.views.access.callers import present_caller
 
 
@@ -157,38 +157,38 @@ class SecretsEndpoints(Subject):
             own = self._settings.datacenter
             raise BadRequest(f"dc: this agent manages only the secrets of {own}; use an agent of the other datacenter", field="dc")
 
-    async def holders(self, request: Request) -> Answer:
+    async def holders(self, request: Request) -> HttpResponse:
         found = await self._backends.secrets.holders()
         return self._json(request, HoldersRecord([HolderRecord(*astuple(each)) for each in found.holders], *astuple(found)[1:]))
 
-    async def replace_token(self, request: Request) -> Answer:
+    async def replace_token(self, request: Request) -> HttpResponse:
         await self._backends.secrets.replace_token(decode_body(request.body or b"{}", ManagementSecretBody).secret_id)
         return self._json(request, True)
 
-    async def export(self, request: Request) -> Answer:
+    async def export(self, request: Request) -> HttpResponse:
         return self._json(request, ExportRecord(await self._backends.secrets.export()))
 
-    async def status(self, request: Request) -> Answer:
+    async def status(self, request: Request) -> HttpResponse:
         return await self._answer(request, self._backends.secrets.status())
 
-    async def begin(self, kind: SecretKind, request: Request) -> Answer:
+    async def begin(self, kind: SecretKind, request: Request) -> HttpResponse:
         return await self._answer(request, self._backends.secrets.begin(kind))
 
-    async def change_backup_key(self, request: Request) -> Answer:
+    async def change_backup_key(self, request: Request) -> HttpResponse:
         try:
             status = await self._backends.secrets.change_backup_key(decode_body(request.body, BackupKeyBody).key)
         except Unsupported:
             raise Conflict("the backup key can be changed when all servers have version 0.5: upgrade the older ones") from None
         return self._render(request, status)
 
-    async def _answer(self, request: Request, call: Awaitable[SecretsStatus]) -> Answer:
+    async def _answer(self, request: Request, call: Awaitable[SecretsStatus]) -> HttpResponse:
         try:
             status = await call
         except Unsupported:
             raise Conflict(await self._too_old()) from None
         return self._render(request, status)
 
-    def _render(self, request: Request, status: SecretsStatus) -> Answer:
+    def _render(self, request: Request, status: SecretsStatus) -> HttpResponse:
         if not status.epoch:
             raise Conflict(status.refusal)
         followers = status.followers

@@ -18,8 +18,8 @@ from rostra.errors import RostraError
 from rostra.gateway.api.base.permissions import ACL_WRITE
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import DONE, VARY, Answer, Header, HttpError, StreamedAnswer, json_answer
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.response import DONE, VARY, Header, HttpError, HttpResponse, StreamedResponse, json_response
 
 FILE_TYPE: Final = "application/x-gzip"
 CONTENT_TYPE: Final[Header] = (b"Content-Type", FILE_TYPE.encode())
@@ -27,7 +27,7 @@ SEALED_TYPE: Final = "application/octet-stream"
 LINES_TYPE: Final = "application/x-ndjson"
 LINES: Final[Header] = (b"Content-Type", LINES_TYPE.encode())
 CATCH_UP_S: Final = 1.0
-"""How long the answer to a restore waits for the views of this agent to show the restored catalog."""
+"""How long the response to a restore waits for the views of this agent to show the restored catalog."""
 
 
 class SnapshotEndpoints(Subject):
@@ -37,13 +37,13 @@ class SnapshotEndpoints(Subject):
         route = partial(Route, permissions=ACL_WRITE, rated=Rated.OPERATOR)
         return [
             route("GET", "/v1/snapshot", "Saves a snapshot of the catalog.", self.save,
-                  parameters=("dc", "stale", "consistent", "format", "seal"), answers=(FILE_TYPE, SEALED_TYPE)),
+                  parameters=("dc", "stale", "consistent", "format", "seal"), responses=(FILE_TYPE, SEALED_TYPE)),
             route("PUT", "/v1/snapshot", "Restores the catalog from a rostra or Consul snapshot.", self.restore,
                   parameters=("dc", "progress", "revive-tokens", *(row.flag for row in REVIVABLE.values())), body_type=FILE_TYPE,
-                  streams_body=True, answers=("application/json", LINES_TYPE)),
+                  streams_body=True, responses=("application/json", LINES_TYPE)),
         ]  # fmt: skip
 
-    async def save(self, request: Request) -> StreamedAnswer:
+    async def save(self, request: Request) -> StreamedResponse:
         """Saves a snapshot. With ``stale`` this needs no leader. With ``seal`` it is sealed, if the cluster seals backups."""
         # The command of version 0.2 accepts only rostra's own format. It is known by its missing User-Agent.
         wanted = request.parameters.get("format") or ("consul" if request.headers.get("user-agent") else "rostra")
@@ -59,18 +59,18 @@ class SnapshotEndpoints(Subject):
             (b"X-Consul-Knownleader", b"true" if saved.known_leader else b"false"),
             (b"X-Consul-Lastcontact", b"%d" % saved.last_contact_ms),
         ]
-        return StreamedAnswer(headers, saved.chunks, has_end=True)
+        return StreamedResponse(headers, saved.chunks, has_end=True)
 
-    async def restore(self, request: Request) -> Answer | StreamedAnswer:
+    async def restore(self, request: Request) -> HttpResponse | StreamedResponse:
         """Answers once the restored catalog is in effect. The body is empty, as in Consul, unless there is something to report.
 
-        With ``progress``, the answer begins once the file is checked. It has one line of JSON for each step."""
+        With ``progress``, the response begins once the file is checked. It has one line of JSON for each step."""
         steps = self._steps(request)
         if "progress" in request.parameters:
-            return StreamedAnswer([LINES, VARY], _lines(await anext(steps), steps), has_end=True)
+            return StreamedResponse([LINES, VARY], _lines(await anext(steps), steps), has_end=True)
         *_, restored = [step async for step in steps]
         assert isinstance(restored, Restored), "the last step is the result"
-        return DONE if restored == Restored(restored.index) else json_answer(msgspec.json.encode(restored))
+        return DONE if restored == Restored(restored.index) else json_response(msgspec.json.encode(restored))
 
     async def _steps(self, request: Request) -> AsyncGenerator[RestoreProgress | Restored]:
         """In this datacenter, the result waits up to ``CATCH_UP_S`` for the views of this agent."""

@@ -11,8 +11,8 @@ from rostra.common.model.topics import Topic, TopicKind
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.request import Request, check_read_parameters
+from rostra.gateway.http.response import HttpResponse
 
 
 class StatusReads(Subject):
@@ -27,14 +27,14 @@ class StatusReads(Subject):
             route("GET", "/v1/status/peers", "Lists the Raft peers.", self.peers),
         ]
 
-    async def leader(self, request: Request) -> Answer:
+    async def leader(self, request: Request) -> HttpResponse:
         """The address of the leader, or an empty string if there is none."""
         other = self._other(request)
         self._backends.reader.use()  # a client agent answers from its server's last report, and an idle one gets these rarely
         address = await self._leader_of(other) if other else await self._backends.raft.leader_address()
         return self._json(request, address)
 
-    async def peers(self, request: Request) -> Answer:
+    async def peers(self, request: Request) -> HttpResponse:
         other = self._other(request)
         peers = self._backends.datacenters.servers(other) if other else await self._backends.raft.peers()
         return self._json(request, list(peers))

@@ -22,15 +22,15 @@ from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVE
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.queries.records import explained_json, found_json, query_record
 from rostra.gateway.api.queries.requests import QueryBody, asker_of, limit_of, query_from_body
-from rostra.gateway.http.answer import DONE, Answer, Header, HttpError, filtered_if
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
+from rostra.gateway.http.response import DONE, Header, HttpError, HttpResponse, filtered_if
 from rostra.gateway.reads.reads import LEVEL, contact_headers
 
 T = TypeVar("T")
 
 NO_INDEX: Final = 1
-"""The index of answers that do not block."""
+"""The index of responses that do not block."""
 
 
 class QueryEndpoints(Subject):
@@ -47,7 +47,7 @@ class QueryEndpoints(Subject):
         read, write = (Right(Resource.QUERY, READ, On.ELSEWHERE),), (Right(Resource.QUERY, WRITE, On.ELSEWHERE),)
         fresh, blocking = ("dc", "stale", "consistent"), ("dc", "stale", "consistent", "index", "wait")
         return [
-            route("POST", "/v1/query", "Creates a prepared query.", self.create, write, ("dc",), body=QueryBody, answers=ANSWERS_JSON),
+            route("POST", "/v1/query", "Creates a prepared query.", self.create, write, ("dc",), body=QueryBody, responses=ANSWERS_JSON),
             route("GET", "/v1/query", "Lists the prepared queries.", self.list, (Right(Resource.QUERY, READ, hides=True),), blocking),
             named("GET", "/v1/query/{query}", "Shows a prepared query, by ID.", self.get, read, blocking),
             named("PUT", "/v1/query/{query}", "Replaces a prepared query.", self.update, write, ("dc",), body=QueryBody),
@@ -59,26 +59,26 @@ class QueryEndpoints(Subject):
                   read, fresh),
         ]  # fmt: skip
 
-    async def create(self, request: Request) -> Answer:
+    async def create(self, request: Request) -> HttpResponse:
         query = query_from_body(request.body)
         query_id, _ = await self._write(request, lambda client: client.create(query))
         return self._json(request, {"ID": query_id})
 
-    async def update(self, request: Request) -> Answer:
+    async def update(self, request: Request) -> HttpResponse:
         query = query_from_body(request.body or b"{}", request.tail)
         await self._write(request, lambda client: client.update(query))
         return DONE
 
-    async def delete(self, request: Request) -> Answer:
+    async def delete(self, request: Request) -> HttpResponse:
         await self._write(request, lambda client: client.delete(request.tail))
         return DONE
 
-    async def list(self, request: Request) -> Answer:
+    async def list(self, request: Request) -> HttpResponse:
         options = self._read_options(request)
         result = await self._read(request, lambda client: client.list(options), options)
         return await self._listed(request, result, options)
 
-    async def get(self, request: Request) -> Answer:
+    async def get(self, request: Request) -> HttpResponse:
         """A list of one query. Only its ID selects it."""
         options, query_id = self._read_options(request), request.tail
         if not query_id:
@@ -88,7 +88,7 @@ class QueryEndpoints(Subject):
             raise _not_found()
         return await self._listed(request, result, options)
 
-    async def execute(self, request: Request) -> Answer:
+    async def execute(self, request: Request) -> HttpResponse:
         """``?cached`` lets any server answer, because servers keep their copy of the catalog up to date, or else returns the last result.
         ``?connect`` asks for instances in a service mesh, and there are none."""
         options, parameters = self._read_options(request, blocks=False), request.parameters
@@ -109,16 +109,16 @@ class QueryEndpoints(Subject):
         rendered = await self._read(request, run_or_recall if is_cached else run, asked)
         return self._answer(request, rendered, options, NO_INDEX, rendered.cache_headers if is_cached else ())
 
-    async def explain(self, request: Request) -> Answer:
+    async def explain(self, request: Request) -> HttpResponse:
         options, name = self._read_options(request, blocks=False), _name(request, "/explain")
         result = await self._read(request, lambda client: client.explain(name, options), options)
         return self._answer(request, _rendered(explained_json(result.value, options.consistency), result), options, NO_INDEX)
 
-    async def _listed(self, request: Request, result: Result[Any], options: ReadOptions) -> Answer:
+    async def _listed(self, request: Request, result: Result[Any], options: ReadOptions) -> HttpResponse:
         body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value, await begin_request())])
         return self._answer(request, _rendered(body, result), options, result.index)
 
-    def _answer(self, request: Request, result: Rendered, options: ReadOptions, index: int, cache: tuple[Header, ...] = ()) -> Answer:
+    def _answer(self, request: Request, result: Rendered, options: ReadOptions, index: int, cache: tuple[Header, ...] = ()) -> HttpResponse:
         headers = (*filtered_if(result.may_hide), *cache, LEVEL[options.consistency], *contact_headers(index, result.contact))
         return self._encoded(request, result.body, headers)
 

@@ -94,7 +94,7 @@ class FreshnessRecord(Struct, rename="pascal"):
 
 
 class FoundRecord(Struct, rename="pascal"):
-    """The answer of ``/v1/query/NAME/execute``, without the fields of ``FreshnessRecord``."""
+    """The response of ``/v1/query/NAME/execute``, without the fields of ``FreshnessRecord``."""
 
     service: str
     nodes: Raw
@@ -104,7 +104,7 @@ class FoundRecord(Struct, rename="pascal"):
 
 
 class ExplainedRecord(Struct, rename="pascal"):
-    """The answer of ``/v1/query/NAME/explain``, without the fields of ``FreshnessRecord``."""
+    """The response of ``/v1/query/NAME/explain``, without the fields of ``FreshnessRecord``."""
 
     query: QueryRecord
 

@@ -12,9 +12,9 @@ from msgspec import Meta, field
 
 from rostra.common.model.queries import PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery
 from rostra.common.role_clients.queries import Asker
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request
+from rostra.gateway.http.response import HttpError
 
 MAX_LIMIT: Final = 2**63 - 1
 _INTEGER: Final = re.compile(r"[+-]?[0-9]+")
@@ -120,7 +120,7 @@ def query_from_body(body: bytes, query_id: str | None = None) -> PreparedQuery:
 
 
 def limit_of(parameters: Parameters) -> int:
-    """The most instances of an answer; 0: all. A negative number means all too, as in Consul."""
+    """The most instances of a response; 0: all. A negative number means all too, as in Consul."""
     text = parameters.get("limit")
     if text and not _INTEGER.fullmatch(text):
         raise HttpError(500, f'Bad limit: strconv.Atoi: parsing "{text}": invalid syntax')

@@ -62,7 +62,7 @@ def check_url(url: str) -> Target:
 
 
 def check_next(previous: Target, url: str) -> Target:
-    """The parts of a URL that the answer of ``previous`` names. Raises ``BadRequest`` if it is invalid, or gives up encryption."""
+    """The parts of a URL that the response of ``previous`` names. Raises ``BadRequest`` if it is invalid, or gives up encryption."""
     target = check_url(url)
     if previous.is_tls and not target.is_tls:
         raise BadRequest(f"{previous.shown} leads to {target.shown}, which is not encrypted")

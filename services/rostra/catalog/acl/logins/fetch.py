@@ -25,17 +25,17 @@ log = logging.getLogger("rostra.catalog")
 TIMEOUT_S: Final = 4.0
 """For the whole request: look-up of the name, connection, answer, and redirects. A login makes up to two, and its client waits 10 s."""
 MAX_BYTES: Final = 1 << 20
-"""Largest body of an answer."""
+"""Largest body of a response."""
 MAX_REDIRECTS: Final = 10
 ACCEPT: Final = "application/json, application/jwk-set+json, */*;q=0.1"
-"""Kubernetes serves its keys only as the second type (RFC 7517, section 8.5). The type of an answer is not checked."""
+"""Kubernetes serves its keys only as the second type (RFC 7517, section 8.5). The type of a response is not checked."""
 _REDIRECTS_WITH_BODY: Final = (307, 308)
 _PROXY_FAILURES: Final = (403, 407, 502, 503, 504)
 """Without a tunnel, a proxy answers with these for a host that it cannot serve."""
 
 
 class Page(Struct, frozen=True):
-    """The answer of ``target``."""
+    """The response of ``target``."""
 
     target: Target
     status: int
@@ -72,7 +72,7 @@ async def fetch(
     body_type: str = "application/json",
     admit: Callable[[Target], None] = refuse_exposed,
 ) -> Page:
-    """The answer to a GET, or with ``body`` to a POST, after redirects. Raises ``Unavailable``.
+    """The response to a GET, or with ``body`` to a POST, after redirects. Raises ``Unavailable``.
 
     ``authorities`` is PEM text of those that may sign the certificate; empty: those of the system. ``admit`` is called before each request,
     and raises ``BadRequest`` to prevent it. ``token`` and ``body`` go only to the origin of ``target``. If the proxy cannot serve
@@ -142,7 +142,7 @@ async def _exchange(route: HttpRoute, target: Target, context: ssl.SSLContext | 
     response = Response(Tail(MAX_BYTES))
     try:
         await exchange(await route.open(context), request, response, limit=MAX_BYTES)
-    except ExchangeError:  # its text quotes the answer, which the one who logs in may not see
+    except ExchangeError:  # its text quotes the response, which the one who logs in may not see
         raise ExchangeError("the response is not HTTP, or the connection was closed too early") from None
     if response.tail.total > MAX_BYTES:
         raise ExchangeError(f"the response is longer than {MAX_BYTES} bytes")

@@ -1,4 +1,4 @@
-"""Reads the error in a provider's answer (RFC 6749, section 5.2, and RFC 6750, section 3). Pure."""
+"""Reads the error in a provider's response (RFC 6749, section 5.2, and RFC 6750, section 3). Pure."""
 
 from __future__ import annotations
 

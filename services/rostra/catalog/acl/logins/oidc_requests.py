@@ -76,7 +76,7 @@ class ProviderRequests:
         first = self._last_way or (POST if isinstance(listed, list) and BASIC not in listed else BASIC)
         client_id, secret, authorities = self._settings.client_id, self._settings.client_secret, self._settings.id_tokens.authorities
         basic = b64encode(f"{quote(client_id, safe='')}:{quote(secret, safe='')}".encode()).decode()
-        answers = []
+        responses = []
         async with self.asking("token", deadline):
             target = await self.endpoint("token_endpoint")
             for way in (BASIC, POST) if first == BASIC else (POST, BASIC):
@@ -86,15 +86,15 @@ class ProviderRequests:
                     self._last_way = way
                     return tokens
                 refusal = refusal_in(page, secret, basic, form["code_verifier"])
-                answers.append(f"{refusal.text} ({way})")
+                responses.append(f"{refusal.text} ({way})")
                 if refusal.code in WRONG_CODE:
                     self._last_way = way  # if the other way has used up the code, the next login works
                     problem = "the provider refuses the Code: it is wrong, was used before, or has expired"
-                    raise PermissionDenied(f"{problem}: token request: {'; '.join(answers)}")
+                    raise PermissionDenied(f"{problem}: token request: {'; '.join(responses)}")
                 if page.status not in LASTING and refusal.code not in WRONG_CLIENT:
                     break
             problem = "it refuses OIDCClientID or OIDCClientSecret" if refusal.code in WRONG_CLIENT else "it sent no ID token"
-            raise Unavailable(f"{problem}: {'; '.join(answers)}")
+            raise Unavailable(f"{problem}: {'; '.join(responses)}")
 
     async def user_info(self, access_token: str, deadline: float) -> Claims:
         """Returns the claims of UserInfo, which is JSON or a signed JWT (OpenID Connect Core 1.0, section 5.3.2)."""

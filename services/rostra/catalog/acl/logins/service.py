@@ -64,7 +64,7 @@ class Logins:
         return url
 
     async def finish(self, name: str, callback: OidcCallback, source: str) -> tuple[AuthMethod, Token, Mapping[str, str]]:
-        """``verify`` for the answer of the provider. Also returns the ``meta`` of ``begin``."""
+        """``verify`` for the response of the provider. Also returns the ``meta`` of ``begin``."""
         async with self._attempt(name, callback, source) as method:
             try:
                 person = await self._oidc(method).finish(method.name, callback)

@@ -22,7 +22,7 @@ from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.batches.limits import MAX_CALLS, MAX_OPEN, MAX_REQUEST_BYTES, URGENT
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.status import CALL_FAILURES, DETAIL_KEY, NO_ANSWER, error_from_failure, error_from_rpc, readable
+from rostra.common.rpc.status import CALL_FAILURES, DETAIL_KEY, NO_RESPONSE, error_from_failure, error_from_rpc, readable
 from rostra.common.tracing.steps import STEP
 from rostra.errors import RostraError, Timeout, Unavailable
 from rostra.v1 import batch_pb2, batch_pb2_grpc
@@ -103,42 +103,42 @@ class BatchStream:
         self._unanswered: deque[tuple[int, float]] = deque()
         """The first call and the time of each message that the server may not have read yet."""
         self._news = asyncio.Event()
-        self._deadlines: Deadlines[int] = Deadlines(lambda number: self._fail(number, Timeout(NO_ANSWER)))
+        self._deadlines: Deadlines[int] = Deadlines(lambda number: self._fail(number, Timeout(NO_RESPONSE)))
 
     @property
     def has_room(self) -> bool:
         return self._is_open and len(self._results) < MAX_OPEN - MAX_CALLS
 
     async def call(self, path: str, request: bytes, timeout_s: float) -> bytes:
-        """The answer of a unary method."""
+        """The response of a unary method."""
         number, is_done = self._begin(path, request, timeout_s), False
         try:
             result = await self._results[number]
             if result.ticket:
                 async with aclosing(self._rest(result.ticket, timeout_s)) as rest:
-                    answers = [answer async for answer in rest]
+                    responses = [response async for response in rest]
             else:
-                is_done, answers = True, result.answers[:]
+                is_done, responses = True, result.answers[:]
                 if result.code:
                     raise _error(result)
-            return readable(answers[0] if answers else None)
+            return readable(responses[0] if responses else None)
         finally:
             self._end(number, is_done=is_done)
 
     async def answers(self, path: str, request: bytes) -> AsyncGenerator[bytes, None]:
-        """The answers of a method that streams, and that ends by itself: the first ones come together. Begin to read it at once."""
+        """The responses of a method that streams, and that ends by itself: the first ones come together. Begin to read it at once."""
         number, is_done = self._begin(path, request, 0.0), False
         try:
             result = await self._results[number]
             is_done = not result.ticket
-            for answer in result.answers:
-                yield answer
+            for response in result.answers:
+                yield response
             if result.code:
                 raise _error(result)
             if result.ticket:
                 async with aclosing(self._rest(result.ticket, None)) as rest:
-                    async for answer in rest:
-                        yield answer
+                    async for response in rest:
+                        yield response
         finally:
             self._end(number, is_done=is_done)
 
@@ -166,7 +166,7 @@ class BatchStream:
         except aio.AioRpcError as error:
             why, is_offered = f"{LOST} (gRPC says: {error.details()})", error.code() is not grpc.StatusCode.UNIMPLEMENTED
         except (aio.UsageError, Unavailable):
-            pass  # the channel is closed, or the answers cannot be read: direct calls will say so
+            pass  # the channel is closed, or the responses cannot be read: direct calls will say so
         finally:
             self._is_open = False
             if is_offered:

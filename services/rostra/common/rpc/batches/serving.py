@@ -85,8 +85,8 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
             await context.abort(grpc.StatusCode.ABORTED, "ticket: the call is unknown, or was given up: connection reset")
             return
         try:
-            async for answer in call.rest:
-                yield batch_pb2.FetchRestResponse(answer=answer)
+            async for response in call.rest:
+                yield batch_pb2.FetchRestResponse(answer=response)
         finally:
             call.task.cancel()
         if call.status is not None:
@@ -179,7 +179,7 @@ class _Call:
         self._result = batch_pb2.CarriedResult(number=asked.number)
         self._deadline = loop.time() + asked.timeout_ms / 1000 if asked.timeout_ms else None
         self.rest: Pipe[bytes] | None = None
-        """The answers behind those of the result."""
+        """The responses behind those of the result."""
         self.status: _Status | None = _GIVEN_UP
         """None only when the method has ended well, so that a part of a list is never taken for the whole."""
         self.task = loop.create_task(self._run(listener.methods.get(path), asked.request, asked.trace))
@@ -235,30 +235,30 @@ class _Call:
         request = handler.request_deserializer(data) if handler.request_deserializer else data
         encode = handler.response_serializer or bytes  # a method that is forwarded takes and returns bytes
         if handler.unary_unary:
-            answer = encode(await handler.unary_unary(request, self))
-            if len(answer) <= RESULT_BYTES:
-                self._result.answers.append(answer)
+            response = encode(await handler.unary_unary(request, self))
+            if len(response) <= RESULT_BYTES:
+                self._result.answers.append(response)
             else:
-                await self._hand_over(answer)
+                await self._hand_over(response)
             return
         size = 0
         async with aclosing(handler.unary_stream(request, self)) as messages:
             async for message in messages:
-                answer = encode(message)
-                size += len(answer) + 1
+                response = encode(message)
+                size += len(response) + 1
                 if size <= RESULT_BYTES:
-                    self._result.answers.append(answer)
+                    self._result.answers.append(response)
                 else:
-                    await self._hand_over(answer)
+                    await self._hand_over(response)
 
-    async def _hand_over(self, answer: bytes) -> None:
-        """Passes an answer to ``FetchRest``. Before the first one, sends the result with the ticket."""
+    async def _hand_over(self, response: bytes) -> None:
+        """Passes a response to ``FetchRest``. Before the first one, sends the result with the ticket."""
         if self.rest is None:
             self.rest = Pipe(1)
             self._result.ticket = ticket = secrets.token_bytes(TICKET_BYTES)
             self._stream.listener.unfetched[ticket] = self
             self._stream.send(self._result, is_urgent=self._is_urgent)
-        await self.rest.send(answer)
+        await self.rest.send(response)
 
     def _finish(self, status: _Status | None) -> None:
         if self.status is not _GIVEN_UP:  # it has ended already

@@ -20,25 +20,25 @@ from rostra.errors import NotLeader, RostraError
 from rostra.v1 import consensus_pb2
 
 ROUND_S: Final = 1.0
-"""Interval of the rounds, and the time that a server has for its answer."""
+"""Interval of the rounds, and the time that a server has for its response."""
 PATIENCE_S: Final = 3.0
 """Longer than the lease of a server that has died."""
 AGAIN_S: Final = 0.1
 """Pause between two rounds while commands wait for one."""
 
 Ask: TypeAlias = Callable[[PeerId, float], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]]
-Answers: TypeAlias = Mapping[str, consensus_pb2.ServerContacts]
+Responses: TypeAlias = Mapping[str, consensus_pb2.ServerContacts]
 """What the servers that answered in a round say of their contacts, by process."""
 
 
-def isolation(own: str, others: Sequence[Server], answers: Answers, sight: Sight) -> str:
+def isolation(own: str, others: Sequence[Server], responses: Responses, sight: Sight) -> str:
     """Why the process ``own`` must not do the work of a leader; empty if it may. It must reach most servers, as with Raft. Half of them are
     enough if the rest of the pool is on its side too."""
     if not others:
         return ""
     if sight.is_deaf:
         return "no member answers its gossip"
-    reasons = {server: reason for server in others if (reason := _why_unreached(own, server, answers, sight))}
+    reasons = {server: reason for server in others if (reason := _why_unreached(own, server, responses, sight))}
     half = (len(others) + 1) / 2
     is_preferred = sight.has_most and not any(server.node_id in sight.alive for server in reasons)
     if len(reasons) < half or (len(reasons) == half and is_preferred):
@@ -46,10 +46,10 @@ def isolation(own: str, others: Sequence[Server], answers: Answers, sight: Sight
     return "; ".join(f"{server.name} at {server.address} {reason}" for server, reason in reasons.items())
 
 
-def _why_unreached(own: str, server: Server, answers: Answers, sight: Sight) -> str:
-    if server.process not in answers:
+def _why_unreached(own: str, server: Server, responses: Responses, sight: Sight) -> str:
+    if server.process not in responses:
         return "does not answer"
-    if own in answers[server.process].silent:
+    if own in responses[server.process].silent:
         return "gets no answer from this server"
     return "" if server.node_id in sight.alive or server.node_id in sight.left else "is not alive in gossip"
 
@@ -76,7 +76,7 @@ class Contacts:
     """Makes the rounds while ``run`` is running."""
 
     def __init__(self, state: State, pool: Pool, ask: Ask) -> None:
-        self.answers: Answers = {}
+        self.responses: Responses = {}
         """Those of the last round."""
         self.reason = ""
         """The ``isolation`` of this server in the last round."""
@@ -102,24 +102,24 @@ class Contacts:
 
     def has_lost(self, process: str) -> bool:
         """Whether that server has not answered for some time."""
-        return process in self._lost and self._lost[process].holds and process not in self.answers
+        return process in self._lost and self._lost[process].holds and process not in self.responses
 
     def describe(self) -> consensus_pb2.ServerContacts:
         """For the rounds of the other servers."""
         sight = self._pool.sight
-        return consensus_pb2.ServerContacts(silent=self._lost.keys() - self.answers.keys(), met=sight.met, joining=sight.is_joining)
+        return consensus_pb2.ServerContacts(silent=self._lost.keys() - self.responses.keys(), met=sight.met, joining=sight.is_joining)
 
     async def run(self) -> None:
         """Runs until cancelled."""
         clock = asyncio.get_running_loop().time
         while True:
             began, asked = clock(), self.others
-            self.answers = answers = await self._round(asked)
+            self.responses = responses = await self._round(asked)
             self._lost = {server.process: self._lost.get(server.process) or Steady() for server in asked}
             for process, lost in self._lost.items():
-                lost.take(began, clock(), found=process not in answers)
+                lost.take(began, clock(), found=process not in responses)
             others = [server for server in self.others if server in asked]  # one that has just come was not asked
-            self.reason = self._isolation(others, answers) if self._state.is_admitted else ""
+            self.reason = self._isolation(others, responses) if self._state.is_admitted else ""
             self._isolated.take(began, clock(), found=bool(self.reason))
             await asyncio.sleep(began + ROUND_S - clock())
 
@@ -133,33 +133,33 @@ class Contacts:
                 if self._confirmed_from > called_at:
                     return
                 began = clock()
-                answers = await self._round(self.others, is_enough=lambda so_far: not self._isolation(self.others, so_far))
-                if self.is_cut_off or self._isolation(self.others, answers):
+                responses = await self._round(self.others, is_enough=lambda so_far: not self._isolation(self.others, so_far))
+                if self.is_cut_off or self._isolation(self.others, responses):
                     await asyncio.sleep(AGAIN_S)
                 else:
                     self._confirmed_from, called_at = began, -math.inf
             raise NotLeader
 
-    def _isolation(self, others: Sequence[Server], answers: Answers) -> str:
-        return isolation(self._state.id.store_id, others, answers, self._pool.sight)
+    def _isolation(self, others: Sequence[Server], responses: Responses) -> str:
+        return isolation(self._state.id.store_id, others, responses, self._pool.sight)
 
-    async def _round(self, servers: Collection[Server], is_enough: Callable[[Answers], bool] = lambda _: False) -> Answers:
+    async def _round(self, servers: Collection[Server], is_enough: Callable[[Responses], bool] = lambda _: False) -> Responses:
         """Asks gossip and all servers at once. With ``is_enough``, a server that hangs delays nothing."""
-        answers: dict[str, consensus_pb2.ServerContacts] = {}
+        responses: dict[str, consensus_pb2.ServerContacts] = {}
         if not servers:
-            return answers
+            return responses
         async with asyncio.TaskGroup() as tasks:
-            waiting = {tasks.create_task(self._note_answer(server, answers), name="etcd: ask a server") for server in servers}
+            waiting = {tasks.create_task(self._note_response(server, responses), name="etcd: ask a server") for server in servers}
             await self._pool.refresh(ROUND_S)
-            while waiting and not is_enough(answers):
+            while waiting and not is_enough(responses):
                 _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             for task in waiting:
                 task.cancel()
-        return answers
+        return responses
 
-    async def _note_answer(self, server: Server, answers: dict[str, consensus_pb2.ServerContacts]) -> None:
+    async def _note_response(self, server: Server, responses: dict[str, consensus_pb2.ServerContacts]) -> None:
         """A server before version 0.5 tells nothing of its contacts, so it complains of none."""
         with contextlib.suppress(RostraError):
             status = await self._ask(PeerId(server.node_id, server.process), ROUND_S)
             if status.id.store_id == server.process:
-                answers[server.process] = status.contacts
+                responses[server.process] = status.contacts

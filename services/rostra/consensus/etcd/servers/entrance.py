@@ -36,8 +36,10 @@ class Entrance:
         """Whether one of them was in the pool of this server, or had this server's address in its own. After a restart without a data
         directory, only the others remember that. Their memory does not count after ``rostra leave``."""
         met = self._pool.sight.met
-        answers = self._contacts.answers if self._pool.sight.stays_out is False else {}
-        return any(each.node_id in met or (each.process in answers and self._own.address in answers[each.process].met) for each in servers)
+        responses = self._contacts.responses if self._pool.sight.stays_out is False else {}
+        return any(
+            each.node_id in met or (each.process in responses and self._own.address in responses[each.process].met) for each in servers
+        )
 
     @property
     def stays_out(self) -> bool:
@@ -59,7 +61,7 @@ class Entrance:
     def look(self, *, is_inside: bool) -> None:
         """Updates ``stranger`` and ``awaited``. A server that does not answer may be behind a partition, and one that is joining may be
         slow. Neither is a stranger."""
-        now, others, answers = asyncio.get_running_loop().time(), self._contacts.others, self._contacts.answers
+        now, others, responses = asyncio.get_running_loop().time(), self._contacts.others, self._contacts.responses
         is_waiting = not is_inside and not self.is_open
         if not is_waiting:
             self._unmet_since = self.stranger = None
@@ -68,7 +70,7 @@ class Entrance:
         is_overdue = self._unmet_since is not None and now - self._unmet_since >= STRANGE_S
         self.awaited = others[0] if others and is_overdue else None
         settled = [
-            each for each in others if each.process in answers and not (answers[each.process].joining or self._pool.sight.is_joining)
+            each for each in others if each.process in responses and not (responses[each.process].joining or self._pool.sight.is_joining)
         ]
         self._strange_since = {each: self._strange_since.get(each, now) for each in settled if not self.has_met([each])}
         self.stranger = next((each for each, since in self._strange_since.items() if now - since >= STRANGE_S), self.stranger)

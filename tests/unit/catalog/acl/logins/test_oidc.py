@@ -1,4 +1,4 @@
-"""Logins in a browser, with a provider that gives the answers that a real one does not give on demand."""
+"""Logins in a browser, with a provider that gives the responses that a real one does not give on demand."""
 
 from __future__ import annotations
 

@@ -373,13 +373,15 @@ async def test_the_credentials_of_the_reviewer_follow_redirects_only_within_the_
     assert not other.requests
 
 
-@pytest.mark.parametrize("answer", [(201, {"status": {}}), (500, {})])
-async def test_strangers_cause_only_so_many_reviews(provider: Provider, clock: Clock, monkeypatch: pytest.MonkeyPatch, answer: Any) -> None:
+@pytest.mark.parametrize("response", [(201, {"status": {}}), (500, {})])
+async def test_strangers_cause_only_so_many_reviews(
+    provider: Provider, clock: Clock, monkeypatch: pytest.MonkeyPatch, response: Any
+) -> None:
     monkeypatch.setattr(kubernetes, "MAX_FAILURES", 3)
     monkeypatch.setattr(kubernetes, "FAILURES_PER_S", 1e-6)
     monkeypatch.setattr(failed_logins, "MAX_WAIT_S", 0.01)
     verifier = reviewer(provider, clock, signed())
-    provider.pages[REVIEW] = answer
+    provider.pages[REVIEW] = response
     results = await asyncio.gather(*(verifier.verify(signed({"iat": number})) for number in range(20)), return_exceptions=True)
     assert (len(provider.requests), sum(isinstance(result, Busy) for result in results)) == (3, 17)
 

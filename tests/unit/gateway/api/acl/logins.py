@@ -26,5 +26,5 @@ async def guarded(tmp_path: Path) -> AsyncIterator[World]:
 
 async def ask(world: World, method: str, path: str, body: Any = None, token: str = "") -> Any:
     """The JSON of a successful answer, else its status and text."""
-    answer = await world.ask(method, f"/v1/{path}", "" if body is None else json.dumps(body), {"X-Consul-Token": token})
-    return answer.json if answer.status == 200 else (answer.status, answer.text)
+    response = await world.ask(method, f"/v1/{path}", "" if body is None else json.dumps(body), {"X-Consul-Token": token})
+    return response.json if response.status == 200 else (response.status, response.text)

@@ -29,16 +29,16 @@ async def guarded(tmp_path: Path) -> AsyncIterator[World]:
 
 
 async def made(world: World, path: str, body: str) -> dict[str, Any]:
-    answer = await world.put(f"/v1/acl/{path}", body)
-    assert answer.status == 200, answer.text
-    record: Any = answer.json
+    response = await world.put(f"/v1/acl/{path}", body)
+    assert response.status == 200, response.text
+    record: Any = response.json
     return dict(record)
 
 
 async def test_without_access_control_every_path_says_so(world: World) -> None:
     for method, path in (("PUT", "bootstrap"), ("GET", "tokens"), ("PUT", "policy"), ("POST", "login")):
-        answer = await world.ask(method, f"/v1/acl/{path}")
-        assert (answer.status, answer.text) == (401, "ACL support disabled")
+        response = await world.ask(method, f"/v1/acl/{path}")
+        assert (response.status, response.text) == (401, "ACL support disabled")
 
 
 async def test_a_token_is_bootstrapped_and_shows_itself(guarded: World) -> None:
@@ -74,8 +74,8 @@ async def test_what_a_client_reads_it_may_write_back(guarded: World) -> None:
 
 
 async def test_what_has_no_effect_in_rules_is_named_in_a_header(guarded: World) -> None:
-    answer = await guarded.put("/v1/acl/policy", '{"Name":"p1","Rules":"foo = 1"}')
-    assert (answer.status, answer.headers["x-rostra-warning"]) == (200, "foo is no resource?of ours")
+    response = await guarded.put("/v1/acl/policy", '{"Name":"p1","Rules":"foo = 1"}')
+    assert (response.status, response.headers["x-rostra-warning"]) == (200, "foo is no resource?of ours")
 
 
 async def test_a_blocking_list_waits_for_a_change(guarded: World) -> None:
@@ -84,9 +84,9 @@ async def test_a_blocking_list_waits_for_a_change(guarded: World) -> None:
     while not guarded.blocked:  # noqa: ASYNC110 (the condition is the gateway's state, not an event)
         await asyncio.sleep(0)
     await made(guarded, "policy", '{"Name":"p1"}')
-    answer = await waiting
-    assert answer.index > index
-    assert "p1" in answer.text
+    response = await waiting
+    assert response.index > index
+    assert "p1" in response.text
 
 
 def test_times_are_exact_to_the_nanosecond() -> None:
@@ -126,10 +126,10 @@ async def test_the_read_only_policy_is_there_before_and_after_its_first_use(guar
             assert (refused.status, "builtin/" in refused.text) == (500, True)
         token = await made(guarded, "token", '{"Policies":[{"Name":"builtin/global-read-only"}]}')
     questions = [{"Resource": resource, "Access": access} for access in ("read", "write") for resource in ("key", "acl", "operator")]
-    answers: Any = (
+    responses: Any = (
         await guarded.ask("POST", "/v1/internal/acl/authorize", json.dumps(questions), {"X-Consul-Token": token["SecretID"]})
     ).json
-    assert [answer["Allow"] for answer in answers] == [True] * 3 + [False] * 3
+    assert [response["Allow"] for response in responses] == [True] * 3 + [False] * 3
     assert (await made(guarded, "policy", '{"Name":"team/web"}'))["Name"] == "team/web"
 
 
@@ -139,8 +139,8 @@ async def test_a_token_can_ask_whether_it_may_write_any_key_below_a_prefix(guard
     token = await made(guarded, "token", '{"Policies":[{"Name":"some"}]}')
     expected = {"": True, "a/": True, "a/b/x/": True, "a/b/c/": False, "a/c": False, "d/": True, "d/e/": False, "e": False}
     questions = json.dumps([{"Resource": "key", "Access": "write-any", "Segment": prefix} for prefix in expected])
-    answers: Any = (await guarded.ask("POST", "/v1/internal/acl/authorize", questions, {"X-Consul-Token": token["SecretID"]})).json
-    assert {answer.get("Segment", ""): answer["Allow"] for answer in answers} == expected
+    responses: Any = (await guarded.ask("POST", "/v1/internal/acl/authorize", questions, {"X-Consul-Token": token["SecretID"]})).json
+    assert {response.get("Segment", ""): response["Allow"] for response in responses} == expected
 
 
 async def test_an_expanded_token_has_its_policies_and_roles_but_no_secret_for_a_reader(guarded: World) -> None:

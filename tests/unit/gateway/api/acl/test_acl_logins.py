@@ -56,8 +56,8 @@ async def test_a_login_can_give_policies_and_templated_policies(guarded: World) 
     assert [policy["Name"] for policy in token["Policies"]] == ["Keys"]
     assert token["TemplatedPolicies"] == [{"TemplateName": "builtin/service", "TemplateVariables": {"Name": "keys"}}]
     asked = [{"Resource": "service", "Segment": "keys", "Access": "write"}, {"Resource": "key", "Segment": "app/y", "Access": "write"}]
-    answers = await ask(guarded, "POST", "internal/acl/authorize", asked, token["SecretID"])
-    assert answers == [{**asked[0], "Allow": True}, {**asked[1], "Allow": False}]
+    responses = await ask(guarded, "POST", "internal/acl/authorize", asked, token["SecretID"])
+    assert responses == [{**asked[0], "Allow": True}, {**asked[1], "Allow": False}]
 
 
 @pytest.mark.ci
@@ -97,8 +97,8 @@ async def test_a_stored_rule_that_cannot_be_read_grants_nothing_and_the_others_s
 
 @pytest.mark.ci
 async def test_an_auth_method_without_a_limit_for_its_tokens_is_warned_about(guarded: World) -> None:
-    answer = await guarded.put("/v1/acl/auth-method", json.dumps({**METHOD, "MaxTokenTTL": ""}))
-    assert "has no MaxTokenTTL" in answer.headers["x-rostra-warning"]
+    response = await guarded.put("/v1/acl/auth-method", json.dumps({**METHOD, "MaxTokenTTL": ""}))
+    assert "has no MaxTokenTTL" in response.headers["x-rostra-warning"]
 
 
 async def test_an_explanation_names_the_rule_that_decides(guarded: World) -> None:
@@ -152,7 +152,7 @@ async def test_a_login_gets_a_name_and_built_in_permissions(guarded: World) -> N
     token = await log_in(guarded, team="Ops")
     assert (token["Name"], token["Policies"][0]["Name"]) == ("jwt-sso-Ops", "builtin/global-read-only")
     questions = [{"Resource": resource, "Segment": "x", "Access": "write"} for resource in ("service", "key")]
-    assert [answer["Allow"] for answer in await ask(guarded, "POST", "internal/acl/authorize", questions, token["SecretID"])] == [
+    assert [response["Allow"] for response in await ask(guarded, "POST", "internal/acl/authorize", questions, token["SecretID"])] == [
         True,
         False,
     ]

@@ -22,14 +22,14 @@ from ...guarded import guarded_gateway
 
 
 async def test_self_describes_the_agent_in_consuls_shape(world: World) -> None:
-    answer = (await world.get("/v1/agent/self")).json
-    assert isinstance(answer, dict)
-    assert list(answer) == ["Config", "DebugConfig", "Coord", "Member", "Stats", "Meta"]
-    assert answer["Config"]["NodeName"] == "n1"
-    assert answer["Config"]["Server"] is True
-    assert (answer["Member"]["Name"], answer["Member"]["Tags"]["segment"]) == ("n1", "")
-    assert answer["Coord"] == {"Vec": [0.0] * 8, "Error": 1.5, "Adjustment": 0.0, "Height": 1e-05}
-    assert answer["Meta"] == {"consul-network-segment": "", "consul-version": "1.22.0", "rack": "7"}
+    response = (await world.get("/v1/agent/self")).json
+    assert isinstance(response, dict)
+    assert list(response) == ["Config", "DebugConfig", "Coord", "Member", "Stats", "Meta"]
+    assert response["Config"]["NodeName"] == "n1"
+    assert response["Config"]["Server"] is True
+    assert (response["Member"]["Name"], response["Member"]["Tags"]["segment"]) == ("n1", "")
+    assert response["Coord"] == {"Vec": [0.0] * 8, "Error": 1.5, "Adjustment": 0.0, "Height": 1e-05}
+    assert response["Meta"] == {"consul-network-segment": "", "consul-version": "1.22.0", "rack": "7"}
 
 
 async def test_members_show_roles_in_consuls_words_and_states_as_serfs_numbers(world: World) -> None:
@@ -37,11 +37,11 @@ async def test_members_show_roles_in_consuls_words_and_states_as_serfs_numbers(w
     world.gossip.pools["lan"] = [
         Member(f"m{number}", "127.0.0.1", 8301, {"role": "rostra-client"}, status, 1) for number, status in enumerate(states)
     ]
-    answer = (await world.get("/v1/agent/members")).json
-    assert isinstance(answer, list)
-    assert [member["Status"] for member in answer] == [1, 2, 3, 4]
-    assert {member["Tags"]["role"] for member in answer} == {"node"}
-    assert list(answer[0])[-6:] == ["ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur"]
+    response = (await world.get("/v1/agent/members")).json
+    assert isinstance(response, list)
+    assert [member["Status"] for member in response] == [1, 2, 3, 4]
+    assert {member["Tags"]["role"] for member in response} == {"node"}
+    assert list(response[0])[-6:] == ["ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur"]
     wan = (await world.get("/v1/agent/members?wan=false")).json
     assert isinstance(wan, list)
     assert (wan[0]["Name"], wan[0]["Tags"]["role"]) == ("n1.dc1", "consul")
@@ -49,8 +49,8 @@ async def test_members_show_roles_in_consuls_words_and_states_as_serfs_numbers(w
 
 async def test_join_leave_force_leave_and_reload_are_passed_on(world: World) -> None:
     for target in ("/v1/agent/join/10.0.0.1:8301", "/v1/agent/join/10.0.0.2?wan=1", "/v1/agent/force-leave/n1?prune", "/v1/agent/reload"):
-        answer = await world.put(target)
-        assert (answer.status, answer.body) == (200, b"")
+        response = await world.put(target)
+        assert (response.status, response.body) == (200, b"")
     await world.put("/v1/agent/leave")
     assert world.gossip.joined == [(["10.0.0.1:8301"], "lan"), (["10.0.0.2"], "wan")]
     assert world.gossip.forced == [("n1", True, "lan")]
@@ -58,8 +58,8 @@ async def test_join_leave_force_leave_and_reload_are_passed_on(world: World) -> 
 
 
 async def test_force_leave_of_a_stranger_has_consuls_text(world: World) -> None:
-    answer = await world.put("/v1/agent/force-leave/nope")
-    assert (answer.status, answer.text) == (500, "agent: No node found with name 'nope'")
+    response = await world.put("/v1/agent/force-leave/nope")
+    assert (response.status, response.text) == (500, "agent: No node found with name 'nope'")
 
 
 async def test_a_service_is_registered_with_its_checks_in_either_spelling(world: World) -> None:
@@ -113,8 +113,8 @@ async def test_an_empty_check_is_none(world: World) -> None:
     ],
 )
 async def test_bad_services_are_400(world: World, body: str, text: str) -> None:
-    answer = await world.put("/v1/agent/service/register", body)
-    assert (answer.status, answer.text) == (400, text)
+    response = await world.put("/v1/agent/service/register", body)
+    assert (response.status, response.text) == (400, text)
     assert world.agent.services == {}
 
 
@@ -215,15 +215,15 @@ async def test_prometheus_gets_its_format_by_what_it_accepts(world: World, accep
 async def test_local_health_is_a_word_for_who_asks_for_text_first(world: World, accept: str, is_text: bool) -> None:
     world.agent.services["web"] = Service("web", "web")
     for kind in ("id", "name"):
-        answer = await world.get(f"/v1/agent/health/service/{kind}/web", {"Accept": accept})
-        assert (answer.text == "passing") is is_text
+        response = await world.get(f"/v1/agent/health/service/{kind}/web", {"Accept": accept})
+        assert (response.text == "passing") is is_text
 
 
 async def test_metrics_come_as_json_in_consuls_shape_and_for_prometheus(world: World) -> None:
     await world.get("/v1/catalog/nodes")
-    answer = msgspec.json.decode((await world.get("/v1/agent/metrics")).body)
-    assert list(answer) == ["Timestamp", "Gauges", "Points", "Counters", "Samples"]
-    assert any(gauge["Name"] == "rostra.gateway.connections" for gauge in answer["Gauges"])
+    response = msgspec.json.decode((await world.get("/v1/agent/metrics")).body)
+    assert list(response) == ["Timestamp", "Gauges", "Points", "Counters", "Samples"]
+    assert any(gauge["Name"] == "rostra.gateway.connections" for gauge in response["Gauges"])
     prometheus = await world.get("/v1/agent/metrics?format=prometheus")
     assert prometheus.headers["content-type"].startswith("text/plain")
     assert "rostra_gateway_connections" in prometheus.text
@@ -254,11 +254,11 @@ async def test_queries_that_block_by_hash_wake_when_the_service_changes_and_take
     await until(lambda: world.blocked == len(waiting))
     await world.put("/v1/agent/service/register", '{"Name":"other","Port":2}')
     await world.put("/v1/agent/service/register", '{"Name":"web","Port":2}')
-    answers = [await asyncio.wait_for(connection.receive(), 60) for connection in waiting]
-    assert {(answer.status, answer.json["Port"]) for answer in answers} == {(200, 2)}
+    responses = [await asyncio.wait_for(connection.receive(), 60) for connection in waiting]
+    assert {(response.status, response.json["Port"]) for response in responses} == {(200, 2)}
     assert world.blocked == 0
     connection = await world.connect()
-    connection.send("GET", f"/v1/agent/service/web?hash={answers[0].headers['x-consul-contenthash']}")
+    connection.send("GET", f"/v1/agent/service/web?hash={responses[0].headers['x-consul-contenthash']}")
     await until(lambda: world.blocked == 1)
     await world.put("/v1/agent/service/deregister/web")
     assert (await asyncio.wait_for(connection.receive(), 60)).status == 404
@@ -282,8 +282,8 @@ async def test_the_health_of_a_service_is_told_by_the_status_code(
     for name, status in checks.items():
         world.agent.checks[name] = Check("n1", name, name, status, service_id="" if name == "_node_maintenance" else "web")
     for target in ("/v1/agent/health/service/id/web", "/v1/agent/health/service/name/web"):
-        answer = await world.get(target)
-        assert (answer.status, answer.headers["x-consul-reason"]) == (code, word)
+        response = await world.get(target)
+        assert (response.status, response.headers["x-consul-reason"]) == (code, word)
         text = await world.get(f"{target}?format=text")
         assert (text.status, text.text) == (code, word)
     assert (await world.get("/v1/agent/health/service/id/nope")).status == 404
@@ -341,13 +341,13 @@ async def test_the_version_is_told(world: World) -> None:
 
 async def test_versions_name_the_consul_that_rostra_follows_and_leave_other_members_alone(world: World) -> None:
     world.gossip.pools["lan"] += [Member("theirs", "127.0.0.2", 8301, {"role": "node", "build": "1.8.7:"}, MemberStatus.ALIVE, 1)]
-    answer, members = (await world.get("/v1/agent/self")).json, (await world.get("/v1/agent/members")).json
-    assert isinstance(answer, dict)
+    response, members = (await world.get("/v1/agent/self")).json, (await world.get("/v1/agent/members")).json
+    assert isinstance(response, dict)
     assert isinstance(members, list)
-    assert answer["Config"]["Version"] == answer["Stats"]["build"]["version"] == "1.22.0"
-    assert answer["Config"]["RostraVersion"] == answer["Stats"]["build"]["rostra_version"] == "0.1.0"
+    assert response["Config"]["Version"] == response["Stats"]["build"]["version"] == "1.22.0"
+    assert response["Config"]["RostraVersion"] == response["Stats"]["build"]["rostra_version"] == "0.1.0"
     assert [member["Tags"]["build"] for member in members] == ["1.22.0+rostra.0.1.0:", "1.8.7:"]
-    assert answer["DebugConfig"]["AdvertiseAddrLAN"] == answer["Member"]["Addr"]
+    assert response["DebugConfig"]["AdvertiseAddrLAN"] == response["Member"]["Addr"]
 
 
 @pytest.mark.ci
@@ -364,13 +364,13 @@ async def test_reads_that_do_not_block_refuse_the_parameters_that_others_refuse(
         ("index=abc", "Invalid index"),
         ("wait=1", "Invalid wait time"),
     ):
-        answer = await world.get(f"{path}?{query}")
-        assert (answer.status, answer.text) == (400, text)
+        response = await world.get(f"{path}?{query}")
+        assert (response.status, response.text) == (400, text)
 
 
 async def test_datacenters_come_from_the_cache_if_one_likes(world: World) -> None:
-    answer = await world.get("/v1/catalog/datacenters?cached")
-    assert (answer.headers["x-cache"], answer.headers["age"]) == ("HIT", "0")
+    response = await world.get("/v1/catalog/datacenters?cached")
+    assert (response.headers["x-cache"], response.headers["age"]) == ("HIT", "0")
 
 
 async def test_coordinates_are_those_that_gossip_knows(world: World) -> None:
@@ -399,8 +399,8 @@ async def test_a_check_whose_id_only_starts_like_node_maintenance_is_an_ordinary
 
 @pytest.mark.parametrize("by", ["id", "name"])
 async def test_a_line_break_in_an_unknown_service_adds_no_header(world: World, by: str) -> None:
-    answer = await world.get(f"/v1/agent/health/service/{by}/x%0d%0aExtra:1")
-    assert (answer.status, answer.headers["x-consul-reason"].split(" ")[1]) == (404, "x??Extra:1")
+    response = await world.get(f"/v1/agent/health/service/{by}/x%0d%0aExtra:1")
+    assert (response.status, response.headers["x-consul-reason"].split(" ")[1]) == (404, "x??Extra:1")
 
 
 @pytest.mark.parametrize("by", ["id", "name"])

@@ -18,8 +18,8 @@ from rostra.gateway.api.base.subject import Context
 from rostra.gateway.api.operator.coordinates import CoordinateEndpoints
 from rostra.gateway.api.operator.keyring import KeyringEndpoints
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
-from rostra.gateway.http.answer import FILTERED, Answer, HttpError
 from rostra.gateway.http.request import Parameters, Request
+from rostra.gateway.http.response import FILTERED, HttpError, HttpResponse
 from rostra.gateway.reads.reads import QuerySlots
 from rostra.gateway.settings import GatewaySettings
 from tests.unit.views.access.known_tokens import callers_of
@@ -67,8 +67,8 @@ def request(tail: str = "", query: str = "", body: bytes = b"") -> Request:
     return Request(tail=tail, parameters=Parameters(query), body=body)
 
 
-def names(answer: Answer, field: str) -> list[str]:
-    return [each[field] for each in msgspec.json.decode(answer.body)]
+def names(response: HttpResponse, field: str) -> list[str]:
+    return [each[field] for each in msgspec.json.decode(response.body)]
 
 
 async def test_members_and_coordinates_are_those_that_the_token_may_read(world: World) -> None:

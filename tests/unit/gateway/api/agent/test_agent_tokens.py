@@ -20,8 +20,8 @@ async def guarded(tmp_path: Path) -> AsyncIterator[World]:
 
 
 async def test_without_access_control_there_is_none(world: World) -> None:
-    answer = await world.put("/v1/agent/token/default", '{"Token":"s3cret"}')
-    assert (answer.status, answer.text) == (401, "ACL support disabled")
+    response = await world.put("/v1/agent/token/default", '{"Token":"s3cret"}')
+    assert (response.status, response.text) == (401, "ACL support disabled")
 
 
 @pytest.mark.parametrize(
@@ -35,6 +35,6 @@ async def test_without_access_control_there_is_none(world: World) -> None:
     ],
 )
 async def test_the_body_is_read_before_the_type(guarded: World, target: str, body: str, status: int, text: str) -> None:
-    answer = await guarded.put(f"/v1/agent/token/{target}", body)
-    assert (answer.status, answer.text) == (status, text)
+    response = await guarded.put(f"/v1/agent/token/{target}", body)
+    assert (response.status, response.text) == (status, text)
     assert guarded.agent.calls == ([("set_token", "default", "s3cret")] if status == 200 else [])

@@ -64,12 +64,12 @@ async def test_a_blocking_query_ends_when_the_list_changes(issuing: World, direc
     waiting = asyncio.ensure_future(issuing.get(f"{ROOTS}?index={index}&pem=true"))
     await until(lambda: issuing.blocked == 1)
     replace_file(directory.client_authorities, NEW.certificate)
-    answer = await waiting
-    assert (answer.body, answer.index > index) == (OLD.certificate + NEW.certificate, True)
+    response = await waiting
+    assert (response.body, response.index > index) == (OLD.certificate + NEW.certificate, True)
 
 
 async def test_unknown_authorities_are_an_error_and_no_empty_list(issuing: World, directory: AdmissionDirectory) -> None:
     assert "no authority yet" in (await issuing.get(f"{ROOTS}?pem=true")).text
     directory.authority.write_text("damaged")
-    answer = await issuing.get(ROOTS)
-    assert (answer.status, "cannot be read" in answer.text) == (500, True)
+    response = await issuing.get(ROOTS)
+    assert (response.status, "cannot be read" in response.text) == (500, True)

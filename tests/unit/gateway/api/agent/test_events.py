@@ -1,4 +1,4 @@
-"""User events over HTTP: the answers, texts and indexes of Consul."""
+"""User events over HTTP: the responses, texts and indexes of Consul."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ def test_the_index_is_made_from_the_id_of_the_newest_event_as_in_consul() -> Non
 
 
 async def test_an_event_is_fired_and_listed(world: World) -> None:
-    answer = await world.put("/v1/event/fire/a%2Fb%20c?node=n&service=s&tag=t&dc=dc2", b"\xff")
+    response = await world.put("/v1/event/fire/a%2Fb%20c?node=n&service=s&tag=t&dc=dc2", b"\xff")
     event, datacenter = world.events.fired[0]
     expected = {"ID": event.id, "Name": "a/b c", "Payload": "/w==", "NodeFilter": "n", "ServiceFilter": "s", "TagFilter": "t", "Version": 1}
-    assert (answer.status, answer.json, datacenter) == (200, {**expected, "LTime": 0}, "dc2")
+    assert (response.status, response.json, datacenter) == (200, {**expected, "LTime": 0}, "dc2")
     listed = await world.get("/v1/event/list")
     assert listed.json == [{**expected, "LTime": 1}]
     assert listed.headers["x-consul-index"] == str(index_of([event]))
@@ -44,9 +44,9 @@ async def test_an_event_is_fired_and_listed(world: World) -> None:
     ],
 )
 async def test_an_event_that_is_wrong_is_refused_and_not_sent(world: World, target: str, status: int, text: str) -> None:
-    answer = await world.put(target)
-    assert answer.status == status
-    assert text in answer.text
+    response = await world.put(target)
+    assert response.status == status
+    assert text in response.text
     assert not world.events.fired
 
 
@@ -55,13 +55,13 @@ async def test_a_blocking_query_waits_for_an_event_with_its_name(world: World) -
     assert (await world.put("/v1/event/fire/a")).status == 200
     assert world.blocked == 1
     assert (await world.put("/v1/event/fire/b")).status == 200
-    answer = await waiting.receive()
-    assert [event["Name"] for event in answer.json] == ["b"]
-    assert answer.headers["x-consul-index"] == str(index_of([world.events.fired[1][0]]))
+    response = await waiting.receive()
+    assert [event["Name"] for event in response.json] == ["b"]
+    assert response.headers["x-consul-index"] == str(index_of([world.events.fired[1][0]]))
     # Any other index is answered at once, because events have no order in time.
-    assert (await world.get("/v1/event/list?name=b&index=99&wait=60s")).json == answer.json
-    ended = await world.get(f"/v1/event/list?name=b&index={answer.headers['x-consul-index']}&wait=10ms")
-    assert (ended.json, world.blocked) == (answer.json, 0)
+    assert (await world.get("/v1/event/list?name=b&index=99&wait=60s")).json == response.json
+    ended = await world.get(f"/v1/event/list?name=b&index={response.headers['x-consul-index']}&wait=10ms")
+    assert (ended.json, world.blocked) == (response.json, 0)
 
 
 async def test_the_list_leaves_out_events_that_were_sent_with_another_filter(world: World) -> None:

@@ -31,9 +31,9 @@ def at(seconds: float) -> Coordinate:
 
 async def shown(world: World, path: str) -> Any:
     """What a read answers."""
-    answer = await world.get(path)
-    assert answer.status == 200, answer.text
-    return answer.json
+    response = await world.get(path)
+    assert response.status == 200, response.text
+    return response.json
 
 
 @pytest.fixture
@@ -76,11 +76,11 @@ async def test_near_orders_by_where_the_nodes_there_are_and_never_from_here(ther
 
 async def test_a_blocking_query_waits_for_a_change_there(there: World) -> None:
     index = (await there.get("/v1/catalog/nodes?dc=dc2")).index
-    answer = await there.get(f"/v1/catalog/nodes?dc=dc2&index={index}&wait=10ms")
-    assert answer.index == index
+    response = await there.get(f"/v1/catalog/nodes?dc=dc2&index={index}&wait=10ms")
+    assert response.index == index
     there.datacenters.hubs["dc2"].register("n9")
-    answer = await there.get(f"/v1/catalog/nodes?dc=dc2&index={index}&wait=10s")
-    assert answer.index > index
+    response = await there.get(f"/v1/catalog/nodes?dc=dc2&index={index}&wait=10s")
+    assert response.index > index
 
 
 async def test_writes_go_to_the_datacenter_that_is_named(there: World) -> None:
@@ -104,8 +104,8 @@ async def test_the_datacenters_are_listed_nearest_first(there: World) -> None:
 @pytest.mark.ci
 @pytest.mark.parametrize("path", [*READS, "/v1/status/leader", "/v1/status/peers"])
 async def test_without_a_way_there_it_says_so_in_consul_s_words(there: World, path: str) -> None:
-    answer = await there.get(f"{path}?dc=dc9")
-    assert (answer.status, answer.text) == (500, "No path to datacenter")
+    response = await there.get(f"{path}?dc=dc9")
+    assert (response.status, response.text) == (500, "No path to datacenter")
 
 
 @pytest.mark.ci

@@ -8,8 +8,8 @@ from rostra.common.access.questions import Question
 from rostra.common.listener.rates import Operation
 from rostra.gateway.api.acl.questions import is_permitted, permissions_of
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.request import Parameters, Request, check_namespace
+from rostra.gateway.http.response import HttpError
 from rostra.gateway.routes import build_table
 from rostra.gateway.settings import GatewaySettings
 

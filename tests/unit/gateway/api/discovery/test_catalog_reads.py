@@ -21,21 +21,21 @@ def fill(world: World) -> None:
     hub.apply(Registration(Node("n1", "127.0.0.1", meta={"rack": "1"}), checks=(web_check,)))
 
 
-def names(answer: object, field: str = "Node") -> list[object]:
-    assert isinstance(answer, list)
-    return [item[field] for item in answer]
+def names(response: object, field: str = "Node") -> list[object]:
+    assert isinstance(response, list)
+    return [item[field] for item in response]
 
 
 async def test_nodes_come_in_order_of_name_with_the_datacenter_and_null_for_empty_maps(world: World) -> None:
     world.hub.register("zoe")
     world.hub.register("ada")
-    answer = await world.get("/v1/catalog/nodes")
-    assert answer.text == (
+    response = await world.get("/v1/catalog/nodes")
+    assert response.text == (
         '[{"ID":"","Node":"ada","Address":"127.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"Meta":null,"CreateIndex":2,"ModifyIndex":2},'
         '{"ID":"","Node":"zoe","Address":"127.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"Meta":null,"CreateIndex":1,"ModifyIndex":1}]'
     )
-    assert answer.headers["content-type"] == "application/json"
-    assert answer.headers["vary"] == "Accept-Encoding"
+    assert response.headers["content-type"] == "application/json"
+    assert response.headers["vary"] == "Accept-Encoding"
 
 
 async def test_pretty_indents_by_four_and_ends_the_line_whatever_its_value(world: World) -> None:
@@ -65,9 +65,9 @@ async def test_strings_are_escaped_as_go_escapes_them(world: World) -> None:
     ],
 )
 async def test_nothing_is_null_or_an_empty_list_as_in_consul(world: World, target: str, expected: str) -> None:
-    answer = await world.get(target)
-    assert (answer.status, answer.text) == (200, expected)
-    assert answer.index >= 1
+    response = await world.get(target)
+    assert (response.status, response.text) == (200, expected)
+    assert response.index >= 1
 
 
 @pytest.mark.ci
@@ -84,8 +84,8 @@ async def test_nothing_is_null_or_an_empty_list_as_in_consul(world: World, targe
     ],
 )
 async def test_a_missing_name_is_400(world: World, target: str, text: str) -> None:
-    answer = await world.get(target)
-    assert (answer.status, answer.text) == (400, text)
+    response = await world.get(target)
+    assert (response.status, response.text) == (400, text)
 
 
 async def test_a_node_shows_its_services_by_id_or_as_a_list(world: World) -> None:
@@ -108,9 +108,9 @@ async def test_tags_are_all_required_and_their_case_does_not_matter(world: World
 async def test_passing_leaves_out_instances_with_any_check_that_does_not_pass(world: World) -> None:
     fill(world)
     for target, count in (("?passing", 1), ("?passing=true", 1), ("?passing=0", 2), ("", 2)):
-        answer = (await world.get(f"/v1/health/service/web{target}")).json
-        assert isinstance(answer, list)
-        assert len(answer) == count, target
+        response = (await world.get(f"/v1/health/service/web{target}")).json
+        assert isinstance(response, list)
+        assert len(response) == count, target
     refused = await world.get("/v1/health/service/web?passing=yes")
     assert (refused.status, refused.text) == (400, "Invalid value for ?passing")
 
@@ -118,9 +118,9 @@ async def test_passing_leaves_out_instances_with_any_check_that_does_not_pass(wo
 async def test_health_of_a_service_holds_the_nodes_checks_and_then_its_own(world: World) -> None:
     fill(world)
     world.hub.apply(Registration(Node("n1", "127.0.0.1", meta={"rack": "1"}), checks=(Check("n1", "zz", "Node check"),)))
-    answer = (await world.get("/v1/health/service/web")).json
-    assert isinstance(answer, list)
-    assert names(answer[0]["Checks"], "CheckID") == ["zz", "web"]
+    response = (await world.get("/v1/health/service/web")).json
+    assert isinstance(response, list)
+    assert names(response[0]["Checks"], "CheckID") == ["zz", "web"]
     assert names((await world.get("/v1/health/checks/web")).json, "CheckID") == ["web"]
     assert names((await world.get("/v1/health/node/n1")).json, "CheckID") == ["web", "zz"]
 
@@ -153,8 +153,8 @@ async def test_near_orders_by_round_trip_and_leaves_the_order_without_coordinate
 
 
 async def test_another_datacenter_is_500_with_consuls_text(world: World) -> None:
-    answer = await world.get("/v1/catalog/nodes?dc=elsewhere")
-    assert (answer.status, answer.text) == (500, "No path to datacenter")
+    response = await world.get("/v1/catalog/nodes?dc=elsewhere")
+    assert (response.status, response.text) == (500, "No path to datacenter")
     assert (await world.get("/v1/catalog/nodes?dc=dc1")).status == 200
     assert (await world.get("/v1/catalog/datacenters")).text == '["dc1","dc2"]'
 

@@ -19,8 +19,8 @@ PATH = "/v1/catalog/maintenance/"
     [("?enable=true", "Missing node name"), ("n1", "Missing value for enable"), ("n1?enable=true&service=", "Missing service ID")],
 )
 async def test_what_is_missing_is_named(world: Any, rest: str, text: str) -> None:
-    answer = await world.put(PATH + rest)
-    assert (answer.status, answer.text) == (400, text)
+    response = await world.put(PATH + rest)
+    assert (response.status, response.text) == (400, text)
 
 
 @pytest.mark.parametrize(
@@ -40,5 +40,5 @@ async def test_a_failure_says_whether_something_may_have_changed(
         raise error
 
     monkeypatch.setattr(MaintenanceClient, "order", fail)
-    answer = await world.put(f"{PATH}n1?enable=true")
-    assert (answer.status, text in answer.text) == (status, True)
+    response = await world.put(f"{PATH}n1?enable=true")
+    assert (response.status, text in response.text) == (status, True)

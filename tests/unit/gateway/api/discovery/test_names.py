@@ -20,9 +20,9 @@ async def test_every_route_that_takes_a_name_takes_this_one_without_a_redirect(w
     for route in world.role.table.routes:
         if "{" in route.path:
             target = re.sub(r"\{\w+\}", quote(name, safe="").replace(".", "%2E"), route.path)
-            answer = await world.ask(route.method, target)
-            assert answer.status != 301, f"{route.method} {target}"
-            assert answer.status != 405, f"{route.method} {target}"
+            response = await world.ask(route.method, target)
+            assert response.status != 301, f"{route.method} {target}"
+            assert response.status != 405, f"{route.method} {target}"
 
 
 @pytest.mark.ci
@@ -38,5 +38,5 @@ async def test_such_a_service_is_found_and_removed_as_the_command_line_asks(worl
 
 
 async def test_a_path_that_is_not_clean_as_it_was_sent_is_redirected_with_its_escapes(world: World) -> None:
-    answer = await world.get("/v1//catalog/service/a%2F%2Fb%20c?stale")
-    assert (answer.status, answer.headers["location"]) == (301, "/v1/catalog/service/a%2F%2Fb%20c?stale")
+    response = await world.get("/v1//catalog/service/a%2F%2Fb%20c?stale")
+    assert (response.status, response.headers["location"]) == (301, "/v1/catalog/service/a%2F%2Fb%20c?stale")

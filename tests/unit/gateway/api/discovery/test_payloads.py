@@ -19,9 +19,9 @@ from rostra.gateway.api.discovery.records import definition_record
 from rostra.gateway.api.discovery.registrations import local_check, registration
 from rostra.gateway.api.kv.transaction_requests import OperationBody
 from rostra.gateway.http import bodies
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.encoding import encode_json
+from rostra.gateway.http.response import HttpError
 
 from ...conftest import World
 
@@ -57,16 +57,16 @@ async def test_every_field_that_a_go_program_sends_to_the_catalog_is_taken(world
         "Check": GO_CHECK, "Checks": None, "SkipNodeUpdate": False, "Partition": "", "Locality": {"Region": "", "Zone": ""},
         "WriteRequest": {"Token": ""},
     }  # fmt: skip
-    answer = await world.put("/v1/catalog/register", msgspec.json.encode(body))
-    assert (answer.status, answer.text) == (200, "true")
+    response = await world.put("/v1/catalog/register", msgspec.json.encode(body))
+    assert (response.status, response.text) == (200, "true")
     command = world.hub.commands[0]
     assert isinstance(command, Registration)
     assert command.service is not None
     assert command.service.weights == Weights()
-    answer = await world.put(
+    response = await world.put(
         "/v1/catalog/deregister", '{"Node":"n1","Address":"","ServiceID":"","Namespace":"default","Partition":"default"}'
     )
-    assert answer.status == 200
+    assert response.status == 200
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ DEREGISTER = "/v1/catalog/deregister"
 
 
 async def test_a_registration_with_everything_becomes_one_command(world: World) -> None:
-    answer = await world.put(
+    response = await world.put(
         REGISTER,
         """{"ID":"5a1c0d52-91d4-4c0f-9d0e-0d9b1a4a2f11","Node":"n1","Address":"10.0.0.1","Datacenter":"dc1",
         "TaggedAddresses":{"lan":"10.0.0.1"},"NodeMeta":{"rack":"7"},"SkipNodeUpdate":false,
@@ -26,7 +26,7 @@ async def test_a_registration_with_everything_becomes_one_command(world: World) 
         "Checks":[{"CheckID":"w","Name":"web","ServiceID":"web1","Status":"warning",
           "Definition":{"HTTP":"http://x","Interval":"10s","Timeout":"1.5s","Header":{"A":["b"]},"Unknown":1}}]}""",
     )
-    assert (answer.status, answer.text) == (200, "true")
+    assert (response.status, response.text) == (200, "true")
     command = world.hub.commands[0]
     assert isinstance(command, Registration)
     assert (command.node.name, command.node.meta, command.node.tagged_addresses) == ("n1", {"rack": "7"}, {"lan": "10.0.0.1"})
@@ -39,8 +39,8 @@ async def test_a_registration_with_everything_becomes_one_command(world: World) 
 
 
 async def test_the_case_of_names_does_not_matter_and_null_is_the_same_as_nothing(world: World) -> None:
-    answer = await world.put(REGISTER, '{"node":"n1","ADDRESS":"1.1.1.1","NodeMeta":null,"Service":{"service":"web","TAGS":null}}')
-    assert answer.status == 200
+    response = await world.put(REGISTER, '{"node":"n1","ADDRESS":"1.1.1.1","NodeMeta":null,"Service":{"service":"web","TAGS":null}}')
+    assert response.status == 200
     assert (await world.get("/v1/catalog/services")).text == '{"web":[]}'
 
 
@@ -57,8 +57,8 @@ async def test_null_among_others_is_an_empty_one_of_its_kind(world: World) -> No
 
 
 async def test_null_in_a_list_of_anything_is_no_failure(world: World) -> None:
-    answer = await world.put("/v1/agent/service/register", '{"Name":"web","Proxy":[null,{}]}')
-    assert answer.status == 400
+    response = await world.put("/v1/agent/service/register", '{"Name":"web","Proxy":[null,{}]}')
+    assert response.status == 400
 
 
 async def test_a_definition_keeps_what_consul_keeps_and_shows_a_ttl_in_nanoseconds(world: World) -> None:
@@ -90,8 +90,8 @@ async def test_durations_are_text_or_nanoseconds_of_any_length(world: World, giv
 )  # fmt: skip
 async def test_what_is_no_duration_is_refused_in_consuls_words(world: World, given: str, problem: str) -> None:
     body = '{"Node":"n1","Address":"1.1.1.1","Check":{"Name":"x","Definition":{"Interval":"' + given + '"}}}'
-    answer = await world.put(REGISTER, body)
-    assert (answer.status, answer.text) == (400, f"Request decode failed: time: {problem}")
+    response = await world.put(REGISTER, body)
+    assert (response.status, response.text) == (400, f"Request decode failed: time: {problem}")
 
 
 async def test_a_check_without_a_state_is_critical(world: World) -> None:
@@ -113,8 +113,8 @@ async def test_a_check_without_a_state_is_critical(world: World) -> None:
     ],
 )
 async def test_weights_that_no_agent_takes_are_the_default_in_the_catalog(world: World, given: str, kept: Weights) -> None:
-    answer = await world.put(REGISTER, '{"Node":"n1","Address":"1.1.1.1","Service":{"Service":"web","Weights":' + given + "}}")
-    assert answer.status == 200
+    response = await world.put(REGISTER, '{"Node":"n1","Address":"1.1.1.1","Service":{"Service":"web","Weights":' + given + "}}")
+    assert response.status == 200
     command = world.hub.commands[0]
     assert isinstance(command, Registration)
     assert command.service is not None
@@ -141,9 +141,9 @@ async def test_weights_that_no_agent_takes_are_the_default_in_the_catalog(world:
     ],
 )
 async def test_bad_bodies_are_400_and_change_nothing(world: World, path: str, body: str | bytes, text: str | None) -> None:
-    answer = await world.put(path, body)
-    assert answer.status == 400
-    assert text is None or answer.text == text
+    response = await world.put(path, body)
+    assert response.status == 400
+    assert text is None or response.text == text
     assert world.hub.commands == []
 
 
@@ -163,8 +163,8 @@ async def test_bad_bodies_are_400_and_change_nothing(world: World, path: str, bo
     ],
 )
 async def test_what_makes_no_sense_is_400_and_names_the_field(world: World, body: str, text: str) -> None:
-    answer = await world.put(REGISTER, f'{{"Node":"n1","Address":"1.1.1.1",{body}}}')
-    assert (answer.status, answer.text) == (400, text)
+    response = await world.put(REGISTER, f'{{"Node":"n1","Address":"1.1.1.1",{body}}}')
+    assert (response.status, response.text) == (400, text)
     assert (await world.get("/v1/catalog/nodes")).text == "[]"
 
 
@@ -177,8 +177,8 @@ async def test_deregistration_names_a_check_a_service_or_a_node_and_what_is_gone
 
 
 async def test_another_datacenter_in_the_body_is_500(world: World) -> None:
-    answer = await world.put(REGISTER, '{"Node":"n1","Address":"1.1.1.1","Datacenter":"elsewhere"}')
-    assert (answer.status, answer.text) == (500, "No path to datacenter")
+    response = await world.put(REGISTER, '{"Node":"n1","Address":"1.1.1.1","Datacenter":"elsewhere"}')
+    assert (response.status, response.text) == (500, "No path to datacenter")
 
 
 async def test_failures_of_writes_are_told_as_what_they_are(world: World) -> None:

@@ -72,21 +72,21 @@ async def test_a_key_has_the_name_that_the_client_wrote(world: World, name: byte
 async def test_a_read_that_finds_nothing_under_its_name_reads_the_clean_name(world: World, odd: str, clean: str, blocking: str) -> None:
     await world.put("/v1/kv/cfg/app/db", b"1")
     await world.put("/v1/kv/cfg/app/100%25", b"2")
-    answer = await world.get(f"/v1/kv/{odd}{blocking}")
-    assert (answer.status, answer.body) == (200, (await world.get(f"/v1/kv/{clean}")).body)
+    response = await world.get(f"/v1/kv/{odd}{blocking}")
+    assert (response.status, response.body) == (200, (await world.get(f"/v1/kv/{clean}")).body)
 
 
 @pytest.mark.parametrize("query", ["?", "?recurse", "?keys"])
 async def test_a_watch_follows_the_clean_name_until_its_own_has_a_key(world: World, query: str) -> None:
     await world.put("/v1/kv/other")
-    answer = await world.get(f"/v1/kv/a//b{query}")
+    response = await world.get(f"/v1/kv/a//b{query}")
     for method, written, shown in (("PUT", "a/b", '"a/b"'), ("PUT", "a//b", '"a//b"'), ("DELETE", "a//b", '"a/b"')):
-        watch = asyncio.create_task(world.get(f"/v1/kv/a//b{query}&index={answer.index}"))
+        watch = asyncio.create_task(world.get(f"/v1/kv/a//b{query}&index={response.index}"))
         await until(lambda: world.blocked == 1)
         await world.ask(method, f"/v1/kv/{written}")
-        answer = await watch
-        assert shown in answer.text
-        assert (await world.get(f"/v1/kv/a//b{query}")).body == answer.body
+        response = await watch
+        assert shown in response.text
+        assert (await world.get(f"/v1/kv/a//b{query}")).body == response.body
 
 
 async def test_a_write_never_uses_the_clean_name(world: World) -> None:
@@ -99,11 +99,11 @@ async def test_a_write_never_uses_the_clean_name(world: World) -> None:
 
 async def test_a_record_has_consuls_form(world: World) -> None:
     await world.put("/v1/kv/a&%FF?flags=18446744073709551615", b"hello")
-    answer = await world.get("/v1/kv/a&%FF")
+    response = await world.get("/v1/kv/a&%FF")
     expected = '[{"LockIndex":0,"Key":"a\\u0026\\ufffd","Flags":18446744073709551615,"Value":"aGVsbG8=","CreateIndex":1,"ModifyIndex":1}]'
-    assert answer.text == expected
-    assert (answer.index, answer.headers["x-consul-knownleader"], answer.headers["x-consul-lastcontact"]) == (1, "true", "0")
-    assert "x-consul-effective-consistency" not in answer.headers
+    assert response.text == expected
+    assert (response.index, response.headers["x-consul-knownleader"], response.headers["x-consul-lastcontact"]) == (1, "true", "0")
+    assert "x-consul-effective-consistency" not in response.headers
     await world.put("/v1/kv/empty")
     assert '"Value":null' in (await world.get("/v1/kv/empty")).text
 
@@ -117,20 +117,20 @@ async def test_a_missing_key_is_404_with_an_index_and_no_body(world: World) -> N
         "/v1/kv/?recurse",
         "/v1/kv/none?index=9&wait=1ms",
     ):
-        answer = await world.get(target)
-        assert (answer.status, answer.body, answer.index) == (404, b"", 1), target
-        assert "content-type" not in answer.headers
+        response = await world.get(target)
+        assert (response.status, response.body, response.index) == (404, b"", 1), target
+        assert "content-type" not in response.headers
     assert (await world.get("/v1/kv/?keys")).json == []
 
 
 async def test_a_raw_value_is_never_run_by_a_browser(world: World) -> None:
     await world.put("/v1/kv/page?flags=7", b"<script>alert(1)</script>")
-    answer = await world.get("/v1/kv/page?raw")
-    assert answer.body == b"<script>alert(1)</script>"
-    assert answer.headers["content-type"] == "text/plain"
-    assert answer.headers["content-security-policy"] == "sandbox"
-    assert answer.headers["x-content-type-options"] == "nosniff"
-    assert (answer.index, answer.headers["x-rostra-flags"]) == (1, "7")
+    response = await world.get("/v1/kv/page?raw")
+    assert response.body == b"<script>alert(1)</script>"
+    assert response.headers["content-type"] == "text/plain"
+    assert response.headers["content-security-policy"] == "sandbox"
+    assert response.headers["x-content-type-options"] == "nosniff"
+    assert (response.index, response.headers["x-rostra-flags"]) == (1, "7")
 
 
 REFUSED = [
@@ -156,8 +156,8 @@ REFUSED = [
 @pytest.mark.parametrize(("method", "target", "status", "text"), REFUSED)
 async def test_bad_input_changes_nothing(world: World, method: str, target: str, status: int, text: str) -> None:
     world.hub.apply(KeyOperation(KeyVerb.SET, b"b", b"before"))
-    answer = await world.ask(method, target, b"x" if method == "PUT" else b"")
-    assert (answer.status, answer.text) == (status, text)
+    response = await world.ask(method, target, b"x" if method == "PUT" else b"")
+    assert (response.status, response.text) == (status, text)
     record = world.hub.state.store.keys.get(b"b")
     assert record is not None
     assert record.value == b"before"
@@ -165,9 +165,9 @@ async def test_bad_input_changes_nothing(world: World, method: str, target: str,
 
 async def test_conditions_decide_whether_a_key_is_written(world: World) -> None:
     async def write(target: str, method: str = "PUT") -> str:
-        answer = await world.ask(method, "/v1/kv/k" + target, b"x")
-        assert answer.status == 200
-        return answer.text + answer.headers.get("x-rostra-reason", "")
+        response = await world.ask(method, "/v1/kv/k" + target, b"x")
+        assert response.status == 200
+        return response.text + response.headers.get("x-rostra-reason", "")
 
     assert await write("?cas=0") == "true"
     assert await write("?cas=0") == 'falsefailed to set key "k", index is stale'
@@ -198,9 +198,9 @@ async def test_locks_are_taken_and_given_back(world: World) -> None:
 
 async def test_the_name_of_a_key_cannot_add_a_header(world: World) -> None:
     await world.put("/v1/kv/a%0D%0ASet-Cookie:x=y%C3%A9")
-    answer = await world.put("/v1/kv/a%0D%0ASet-Cookie:x=y%C3%A9?cas=0")
-    assert "set-cookie" not in answer.headers
-    assert "a??Set-Cookie:x=y?" in answer.headers["x-rostra-reason"]
+    response = await world.put("/v1/kv/a%0D%0ASet-Cookie:x=y%C3%A9?cas=0")
+    assert "set-cookie" not in response.headers
+    assert "a??Set-Cookie:x=y?" in response.headers["x-rostra-reason"]
 
 
 async def test_a_value_may_have_512_kib(world: World) -> None:
@@ -220,9 +220,9 @@ async def test_a_chunked_value_is_refused_before_it_is_complete(world: World) ->
     chunk = b"10000\r\n" + b"x" * 65536 + b"\r\n"
     for _ in range(9):
         connection.writer.write(chunk)
-    answer = await asyncio.wait_for(connection.receive(), 60)
-    assert answer.status == 413
-    assert "too large, max size: 524288 bytes" in answer.text
+    response = await asyncio.wait_for(connection.receive(), 60)
+    assert response.status == 413
+    assert "too large, max size: 524288 bytes" in response.text
     assert world.hub.state.store.keys.get(b"big") is None
 
 
@@ -257,12 +257,12 @@ async def test_lists_are_in_order_of_bytes(world: World) -> None:
 async def test_a_long_list_is_streamed(world: World, pretty: str) -> None:
     names = [f"k/{number:05}" for number in range(3000)]
     fill(world, *names)
-    answer = await world.get(f"/v1/kv/k/?recurse{pretty}")
-    assert answer.headers["transfer-encoding"] == "chunked"
-    assert answer.index == 3000
-    assert [base64.b64decode(each["Value"]).decode() for each in answer.json] == names
+    response = await world.get(f"/v1/kv/k/?recurse{pretty}")
+    assert response.headers["transfer-encoding"] == "chunked"
+    assert response.index == 3000
+    assert [base64.b64decode(each["Value"]).decode() for each in response.json] == names
     if pretty:
-        assert answer.body == msgspec.json.format(answer.body, indent=4) + b"\n"
+        assert response.body == msgspec.json.format(response.body, indent=4) + b"\n"
 
 
 async def test_deleting_a_prefix_leaves_the_others(world: World) -> None:
@@ -280,8 +280,8 @@ async def test_requests_of_one_turn_ask_once(world: World, monkeypatch: pytest.M
     monkeypatch.setattr(world.keys, "find", lambda keys, *more: asked.extend(keys) or find(keys, *more))
     for number, connection in enumerate(connections):
         connection.send("GET", f"/v1/kv/{'ab'[number % 2]}")
-    answers = await asyncio.gather(*(connection.receive() for connection in connections))
-    assert [each.json[0]["Key"] for each in answers] == list("ababab")
+    responses = await asyncio.gather(*(connection.receive() for connection in connections))
+    assert [each.json[0]["Key"] for each in responses] == list("ababab")
     assert 2 <= len(asked) <= 4, "not once for each request"
 
 
@@ -327,7 +327,7 @@ async def test_a_defect_in_the_catalog_leaves_no_request_without_an_answer(world
 
 async def test_a_catalog_may_answer_a_part_of_the_keys(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     fill(world, *"abcdef")
-    monkeypatch.setattr("rostra.catalog.kv.servicer.MAX_ANSWER_BYTES", 3)
+    monkeypatch.setattr("rostra.catalog.kv.servicer.MAX_RESPONSE_BYTES", 3)
     connection = await world.connect()
     connection.writer.write(b"".join(f"GET /v1/kv/{name}?raw HTTP/1.1\r\nHost: x\r\n\r\n".encode() for name in "abcdef"))
     others = [await world.connect() for _ in "abcdef"]
@@ -387,8 +387,8 @@ async def test_a_parked_query_is_told_that_there_is_no_room_for_its_view(world: 
 
     fill(world, "a")
     monkeypatch.setattr(world.hub, "wait", wait)
-    answer = await world.get(f"/v1/kv/a?index={(await world.get('/v1/kv/a')).index}")
-    assert (answer.status, answer.text) == (429, "no room")
+    response = await world.get(f"/v1/kv/a?index={(await world.get('/v1/kv/a')).index}")
+    assert (response.status, response.text) == (429, "no room")
 
 
 async def test_a_query_wakes_for_its_own_key_only(world: World) -> None:
@@ -399,10 +399,10 @@ async def test_a_query_wakes_for_its_own_key_only(world: World) -> None:
     world.hub.apply(KeyOperation(KeyVerb.SET, b"a", b"a"))
     assert world.blocked == 1
     world.hub.apply(KeyOperation(KeyVerb.SET, b"a", b"new"))
-    answer = await answered(connection)
-    assert answer.json[0]["Value"] == "bmV3"
-    assert answer.index == answer.json[0]["ModifyIndex"] == world.hub.state.applied_index
-    connection = await parked(world, f"/v1/kv/a?index={answer.index}")
+    response = await answered(connection)
+    assert response.json[0]["Value"] == "bmV3"
+    assert response.index == response.json[0]["ModifyIndex"] == world.hub.state.applied_index
+    connection = await parked(world, f"/v1/kv/a?index={response.index}")
     world.hub.apply(KeyOperation(KeyVerb.DELETE, b"a"))
     gone = await answered(connection)
     assert (gone.status, gone.index) == (404, world.hub.state.applied_index)
@@ -427,25 +427,25 @@ async def test_a_query_of_a_prefix_wakes_for_every_change_below_it(world: World,
         fill(world, f"q{index}")
         assert world.blocked == 1
         changed = world.hub.apply(operation)
-        answer = await answered(connection)
-        index = answer.index
+        response = await answered(connection)
+        index = response.index
         assert index == changed
         now = await world.get(f"/v1/kv/p/?{kind}")
-        assert (now.status, now.body, now.index) == (answer.status, answer.body, answer.index)
+        assert (now.status, now.body, now.index) == (response.status, response.body, response.index)
 
 
 async def test_flags_and_locks_wake_a_query_for_the_raw_value(world: World) -> None:
     fill(world, "a")
     connection = await parked(world, "/v1/kv/a?raw&index=1")
     world.hub.apply(KeyOperation(KeyVerb.SET, b"a", b"a", 5))
-    answer = await answered(connection)
-    assert (answer.body, answer.headers["x-rostra-flags"], answer.index) == (b"a", "5", 2)
+    response = await answered(connection)
+    assert (response.body, response.headers["x-rostra-flags"], response.index) == (b"a", "5", 2)
 
 
 async def test_a_query_ends_with_the_unchanged_answer(world: World) -> None:
     fill(world, "a")
-    answer = await world.get("/v1/kv/a?index=1&wait=10ms")
-    assert (answer.status, answer.index) == (200, 1)
+    response = await world.get("/v1/kv/a?index=1&wait=10ms")
+    assert (response.status, response.index) == (200, 1)
 
 
 async def test_only_watched_keys_are_kept(world: World) -> None:

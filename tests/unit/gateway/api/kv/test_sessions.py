@@ -9,7 +9,7 @@ import pytest
 
 from rostra.common.model.sessions import SessionBehavior
 from rostra.gateway.api.kv.session_requests import new_session
-from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.response import HttpError
 
 from ...conftest import World
 from .blocking import answered, parked
@@ -18,9 +18,9 @@ ID = "11111111-1111-1111-1111-111111111111"
 
 
 async def create(world: World, body: str = '{"NodeChecks":[]}') -> str:
-    answer = await world.put("/v1/session/create", body)
-    assert answer.status == 200, answer.text
-    created: Any = answer.json
+    response = await world.put("/v1/session/create", body)
+    assert response.status == 200, response.text
+    created: Any = response.json
     return str(created["ID"])
 
 
@@ -73,14 +73,14 @@ async def test_a_query_wakes_for_its_own_session(world: World) -> None:
     ],
 )
 async def test_bad_requests_are_refused_as_in_consul(world: World, method: str, target: str, status: int, text: str) -> None:
-    answer = await world.ask(method, target)
-    assert (answer.status, answer.text) == (status, text)
+    response = await world.ask(method, target)
+    assert (response.status, response.text) == (status, text)
 
 
 @pytest.mark.ci
 async def test_a_session_needs_its_node(world: World) -> None:
-    answer = await world.put("/v1/session/create")
-    assert (answer.status, answer.text) == (500, "Missing node registration")
+    response = await world.put("/v1/session/create")
+    assert (response.status, response.text) == (500, "Missing node registration")
 
 
 @pytest.mark.ci
@@ -138,6 +138,6 @@ async def test_many_wait_for_one_lock(world: World) -> None:
     index = (await world.get("/v1/kv/lock")).index
     waiting = [await parked(world, f"/v1/kv/lock?index={index}", number + 1) for number in range(20)]
     await world.put(f"/v1/session/destroy/{session}")
-    answers = await asyncio.gather(*map(answered, waiting))
-    assert len({answer.body for answer in answers}) == 1
-    assert "Session" not in answers[0].text
+    responses = await asyncio.gather(*map(answered, waiting))
+    assert len({response.body for response in responses}) == 1
+    assert "Session" not in responses[0].text

@@ -36,31 +36,31 @@ async def test_all_operations_take_effect_or_none(world: World) -> None:
 
 async def test_a_transaction_that_only_reads_says_how_fresh_it_is(world: World) -> None:
     for operations, status in (([], 200), ([key("get-tree")], 200), ([key("get", "none")], 409), ([key("bogus")], 409)):
-        answer = await transact(world, *operations)
-        assert answer.status == status
-        assert answer.headers["x-consul-knownleader"] == "true"
-        shown: Any = answer.json
+        response = await transact(world, *operations)
+        assert response.status == status
+        assert response.headers["x-consul-knownleader"] == "true"
+        shown: Any = response.json
         assert list(shown) == ["Results", "Errors", "Index", "LastContact", "KnownLeader", "ConsistencyLevel"]
     assert "x-consul-knownleader" not in (await transact(world, key("bogus"), key("set"))).headers
 
 
 async def test_every_invalid_operation_is_named(world: World) -> None:
-    answer = await transact(world, key("set", ""), key("get"), key("delete", ""))
-    assert answer.json == {"Results": None, "Errors": [{"OpIndex": number, "What": "Must provide key"} for number in (0, 2)]}
-    answer = await transact(world, {}, key("SET"), {"Node": {"Verb": "bogus", "Node": {"Node": "n"}}})
+    response = await transact(world, key("set", ""), key("get"), key("delete", ""))
+    assert response.json == {"Results": None, "Errors": [{"OpIndex": number, "What": "Must provide key"} for number in (0, 2)]}
+    response = await transact(world, {}, key("SET"), {"Node": {"Verb": "bogus", "Node": {"Node": "n"}}})
     unknown = [{"OpIndex": 0, "What": 'unknown KV verb "SET"'}, {"OpIndex": 1, "What": 'unknown Node verb "bogus"'}]
-    assert answer.json == {"Results": None, "Errors": unknown}
+    assert response.json == {"Results": None, "Errors": unknown}
 
 
 async def test_the_catalog_takes_part(world: World) -> None:
-    answer = await transact(
+    response = await transact(
         world,
         {"Node": {"Verb": "set", "Node": {"Node": "n1", "Address": "http://192.0.2.1/"}}},
         {"Service": {"Verb": "set", "Node": "n1", "Service": {"Service": "web", "Port": 80}}},
         {"Check": {"Verb": "set", "Check": {"Node": "n1", "CheckID": "c", "ServiceID": "web", "Status": "passing"}}},
         key("set", "ready"),
     )
-    found: Any = answer.json
+    found: Any = response.json
     assert [list(each) for each in found["Results"]] == [["Node"], ["Service"], ["Check"], ["KV"]]
     assert found["Results"][0]["Node"]["Address"] == "http://192.0.2.1/"
     assert found["Results"][1]["Service"]["Tags"] is None
@@ -92,8 +92,8 @@ async def test_a_node_of_another_datacenter_shows_it(world: World, dc2) -> None:
     ],
 )
 async def test_a_bad_body_is_refused_with_its_fault(world: World, body: bytes, status: int, text: str) -> None:
-    answer = await world.put("/v1/txn", body)
-    assert (answer.status, answer.text) == (status, text)
+    response = await world.put("/v1/txn", body)
+    assert (response.status, response.text) == (status, text)
 
 
 @pytest.mark.ci
@@ -109,9 +109,9 @@ async def test_a_bad_body_is_refused_with_its_fault(world: World, body: bytes, s
     ],
 )
 async def test_a_value_has_the_forms_that_consul_takes_and_its_place_is_not_dropped(world: World, fields, stored) -> None:
-    answer = await world.put("/v1/txn", json.dumps([{"KV": {"Verb": "set", "Key": "k", **fields}}]))
+    response = await world.put("/v1/txn", json.dumps([{"KV": {"Verb": "set", "Key": "k", **fields}}]))
     record = world.hub.state.store.keys.get(b"k")
-    assert (answer.status, record and record.value) == (200 if stored else 400, stored)
+    assert (response.status, record and record.value) == (200 if stored else 400, stored)
 
 
 @pytest.mark.parametrize(("partition", "status"), [("default", 200), ("other", 400)])

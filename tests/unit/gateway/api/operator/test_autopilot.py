@@ -28,8 +28,8 @@ async def test_the_configuration_is_shown_with_all_of_consul_s_keys(world: World
 
 
 async def test_it_is_replaced_as_a_whole(world: World) -> None:
-    answer = await world.put(PATH, json.dumps({"CleanupDeadServers": False, "LastContactThreshold": "1s", "MinQuorum": 3}))
-    assert (answer.status, answer.text) == (200, "true")
+    response = await world.put(PATH, json.dumps({"CleanupDeadServers": False, "LastContactThreshold": "1s", "MinQuorum": 3}))
+    assert (response.status, response.text) == (200, "true")
     found = world.autopilot.configuration
     assert (found.cleanup_dead_servers, found.last_contact_threshold_s, found.min_quorum, found.max_trailing_logs) == (False, 1.0, 3, 0)
 
@@ -72,16 +72,16 @@ async def test_cas_and_numbers_go_up_to_what_consul_s_clients_can_send(world: Wo
     ],
 )
 async def test_what_makes_no_sense_is_refused_by_name_and_changes_nothing(world: World, body: dict[str, object], named: str) -> None:
-    answer = await world.put(PATH, json.dumps(body))
-    assert answer.status == 400
-    assert named in answer.text
+    response = await world.put(PATH, json.dumps(body))
+    assert response.status == 400
+    assert named in response.text
     assert world.autopilot.configuration.modify_index == 3
 
 
 async def test_health_is_429_when_a_server_is_not_well(world: World) -> None:
-    answer = await world.get("/v1/operator/autopilot/health")
-    assert answer.status == 200
-    found: Any = answer.json
+    response = await world.get("/v1/operator/autopilot/health")
+    assert response.status == 200
+    found: Any = response.json
     (server,) = found["Servers"]
     assert server == {
         "ID": "11111111-2222-3333-4444-555555555555", "Name": "s1", "Address": "127.0.0.1:8300", "SerfStatus": "alive",
@@ -90,9 +90,9 @@ async def test_health_is_429_when_a_server_is_not_well(world: World) -> None:
         "StableSince": "2017-03-06T21:52:00Z",
     }  # fmt: skip
     world.autopilot.healthy, world.autopilot.last_contact_ms = False, None
-    answer = await world.get("/v1/operator/autopilot/health")
-    found = answer.json
-    assert (answer.status, found["Healthy"], found["Servers"][0]["LastContact"]) == (429, False, "87600h0m0s")
+    response = await world.get("/v1/operator/autopilot/health")
+    found = response.json
+    assert (response.status, found["Healthy"], found["Servers"][0]["LastContact"]) == (429, False, "87600h0m0s")
 
 
 @pytest.mark.ci
@@ -104,5 +104,5 @@ async def test_state_has_the_servers_by_id(world: World) -> None:
 
 
 async def test_another_datacenter_without_a_way_there_is_consul_s_error(world: World) -> None:
-    answer = await world.get(f"{PATH}?dc=dc9")
-    assert (answer.status, answer.text) == (500, "No path to datacenter")
+    response = await world.get(f"{PATH}?dc=dc9")
+    assert (response.status, response.text) == (500, "No path to datacenter")

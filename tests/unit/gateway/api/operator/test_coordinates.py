@@ -60,8 +60,8 @@ async def test_a_node_that_is_not_registered_is_passed_over(world: World) -> Non
     ],
 )
 async def test_what_is_no_coordinate_is_refused_and_changes_nothing(world: World, sent: str, status: int, text: str) -> None:
-    answer = await world.put("/v1/coordinate/update", sent)
-    assert (answer.status, text in answer.text) == (status, True), answer.text
+    response = await world.put("/v1/coordinate/update", sent)
+    assert (response.status, text in response.text) == (status, True), response.text
     assert not world.coordinates.told
 
 
@@ -79,9 +79,9 @@ async def test_a_watcher_waits_until_something_moves(world: World, path: str, mo
         assert world.blocked == 5
     world.gossip.coordinates = {"n1": at(0.9), "n2": at(0.0)}
     for each in waiting:
-        answer = await each.receive()
-        assert answer.index > first.index
-        assert "0.9" in answer.text
+        response = await each.receive()
+        assert response.index > first.index
+        assert "0.9" in response.text
     assert world.blocked == 0
 
 

@@ -26,23 +26,23 @@ async def test_keys_are_listed_for_the_wan_pool_and_then_the_lan_pool(world: Wor
 
 @pytest.mark.parametrize(("method", "action"), [("POST", "install"), ("PUT", "use"), ("DELETE", "remove")])
 async def test_a_change_goes_to_both_pools(world: World, method: str, action: str) -> None:
-    answer = await world.ask(method, f"{PATH}?relay-factor=3", BODY)
-    assert (answer.status, answer.body) == (200, b"")
+    response = await world.ask(method, f"{PATH}?relay-factor=3", BODY)
+    assert (response.status, response.body) == (200, b"")
     assert world.gossip.key_calls == [(action, KEY, "wan", 3), (action, KEY, "lan", 3)]
 
 
 async def test_what_went_wrong_where_is_one_text(world: World) -> None:
     world.gossip.key_errors = {"n2": "no room", "n3": "it did not answer in time"}
-    answer = await world.ask("POST", PATH, BODY)
+    response = await world.ask("POST", PATH, BODY)
     lines = ["2/2 nodes reported failure", "n2: no room", "n3: it did not answer in time"]
     listed = "".join(f"\t* {pool} error: {lines[0]}\n\t* {lines[1]}\n\t* {lines[2]}\n" for pool in ("WAN", "dc1 (LAN)"))
-    assert (answer.status, answer.text) == (500, f"6 errors occurred:\n{listed}\n")
+    assert (response.status, response.text) == (500, f"6 errors occurred:\n{listed}\n")
 
 
 async def test_a_pool_that_is_not_encrypted_says_so(world: World) -> None:
     world.gossip.keys = {}
-    answer = await world.get(f"{PATH}?local-only=1")
-    assert (answer.status, answer.text) == (500, "1 error occurred:\n\t* dc1 (LAN) error: the pool is not encrypted\n\n")
+    response = await world.get(f"{PATH}?local-only=1")
+    assert (response.status, response.text) == (500, "1 error occurred:\n\t* dc1 (LAN) error: the pool is not encrypted\n\n")
 
 
 @pytest.mark.ci
@@ -61,8 +61,8 @@ async def test_a_pool_that_is_not_encrypted_says_so(world: World) -> None:
     ],
 )
 async def test_bad_input_is_refused_and_changes_nothing(world: World, method: str, query: str, body: str, text: str) -> None:
-    answer = await world.ask(method, PATH + query, body)
-    assert (answer.status, answer.text) == (400, text)
+    response = await world.ask(method, PATH + query, body)
+    assert (response.status, response.text) == (400, text)
     assert world.gossip.key_calls == []
 
 
@@ -79,9 +79,9 @@ async def test_a_client_lists_its_pool_and_has_a_server_change_the_other(world: 
 async def test_a_client_of_older_servers_changes_nothing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.gossip.is_server = False
     monkeypatch.setattr(world.gossip, "mirror_key_change", AsyncMock(side_effect=Unsupported("no such method")))
-    answer = await world.ask("PUT", PATH, BODY)
-    assert answer.status == 501
-    assert "ask a server" in answer.text
+    response = await world.ask("PUT", PATH, BODY)
+    assert response.status == 501
+    assert "ask a server" in response.text
     assert world.gossip.key_calls == []
 
 
@@ -97,6 +97,6 @@ async def test_an_older_datacenter_causes_only_a_warning(world: World, monkeypat
     remote = Member("s1.dc2", "10.2.0.1", 8302, {"dc": "dc2"}, MemberStatus.ALIVE, 0)
     monkeypatch.setattr(world.gossip, "list_members", AsyncMock(return_value=([remote], 0)))
     monkeypatch.setattr(SmallClient, "of", lambda *_: Mock(mirror_wan_key_change=AsyncMock(side_effect=error)))
-    answer = await world.ask("DELETE", PATH, BODY)
-    assert answer.status == status
-    assert "dc2" in (answer.headers["x-rostra-warning"] if status == 200 else answer.text)
+    response = await world.ask("DELETE", PATH, BODY)
+    assert response.status == status
+    assert "dc2" in (response.headers["x-rostra-warning"] if status == 200 else response.text)

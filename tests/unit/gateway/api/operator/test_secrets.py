@@ -11,9 +11,9 @@ from ...conftest import World
 
 @pytest.mark.parametrize("name", ["gossip-key", "authority", "backup-key", "token", "export"])
 async def test_a_write_for_another_datacenter_is_refused(world: World, name: str) -> None:
-    answer = await world.ask("PUT", f"/v1/operator/secrets/{name}?dc=other", "{}")
-    assert answer.status == 400
-    assert "only the secrets of dc1" in answer.text
+    response = await world.ask("PUT", f"/v1/operator/secrets/{name}?dc=other", "{}")
+    assert response.status == 400
+    assert "only the secrets of dc1" in response.text
 
 
 @pytest.mark.parametrize(("datacenter", "calls"), [("", 1), ("dc1", 1), ("DC1", 1), ("other", 0)])

@@ -23,11 +23,11 @@ LARGE = random.Random(1).randbytes(5 << 20)
 
 async def test_a_file_comes_with_its_index_as_consuls_does(world: World) -> None:
     world.snapshots.file = LARGE
-    answer = await world.get("/v1/snapshot")
-    assert answer.status == 200
-    assert answer.body == LARGE
-    assert answer.headers["content-type"] == "application/x-gzip"
-    assert (answer.index, answer.headers["x-consul-knownleader"], answer.headers["x-consul-lastcontact"]) == (7, "true", "0")
+    response = await world.get("/v1/snapshot")
+    assert response.status == 200
+    assert response.body == LARGE
+    assert response.headers["content-type"] == "application/x-gzip"
+    assert (response.index, response.headers["x-consul-knownleader"], response.headers["x-consul-lastcontact"]) == (7, "true", "0")
 
 
 @pytest.mark.parametrize(
@@ -78,8 +78,8 @@ async def test_a_file_that_is_cut_short_does_not_look_whole(world: World) -> Non
 @pytest.mark.ci
 async def test_a_body_is_taken_beyond_the_limit_of_others(world: World) -> None:
     assert len(LARGE) > 2 * Limits().body_bytes
-    answer = await world.put("/v1/snapshot", LARGE)
-    assert (answer.status, answer.body) == (200, b"")
+    response = await world.put("/v1/snapshot", LARGE)
+    assert (response.status, response.body) == (200, b"")
     assert world.snapshots.restored == LARGE
 
 
@@ -107,14 +107,14 @@ async def test_a_client_that_goes_in_the_middle_restores_nothing(world: World) -
 
 async def test_a_refusal_is_told_and_the_other_limits_stand(world: World) -> None:
     world.snapshots.error = BadSnapshot("the snapshot is damaged: it cannot be decompressed")
-    answer = await world.put("/v1/snapshot", b"hello")
-    assert (answer.status, answer.text) == (400, "the snapshot is damaged: it cannot be decompressed")
+    response = await world.put("/v1/snapshot", b"hello")
+    assert (response.status, response.text) == (400, "the snapshot is damaged: it cannot be decompressed")
     assert (await world.put("/v1/catalog/register", bytes(2 << 20))).status == 413
 
 
 async def test_another_datacenter_is_out_of_reach(world: World) -> None:
-    for answer in (await world.get("/v1/snapshot?dc=dc2"), await world.put("/v1/snapshot?dc=dc2", b"x")):
-        assert (answer.status, answer.text) == (500, "No path to datacenter")
+    for response in (await world.get("/v1/snapshot?dc=dc2"), await world.put("/v1/snapshot?dc=dc2", b"x")):
+        assert (response.status, response.text) == (500, "No path to datacenter")
 
 
 async def test_a_body_that_stops_coming_is_given_up() -> None:

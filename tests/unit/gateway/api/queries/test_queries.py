@@ -1,4 +1,4 @@
-"""``/v1/query``: from requests to calls of the client, and from its answers to Consul's."""
+"""``/v1/query``: from requests to calls of the client, and from its responses to Consul's."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ WHOLE = {
 
 
 async def create(world: World, **fields: Any) -> str:
-    answer = await world.ask("POST", "/v1/query", json.dumps({"Name": "q", "Service": {"Service": "web"}} | fields))
-    assert answer.status == 200, answer.text
-    assert isinstance(answer.json, dict)
-    return str(answer.json["ID"])
+    response = await world.ask("POST", "/v1/query", json.dumps({"Name": "q", "Service": {"Service": "web"}} | fields))
+    assert response.status == 200, response.text
+    assert isinstance(response.json, dict)
+    return str(response.json["ID"])
 
 
 @pytest.fixture
@@ -54,9 +54,9 @@ def executed(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     return requests
 
 
-def keys(answer: Response) -> list[str]:
-    assert isinstance(answer.json, dict)
-    return list(answer.json)
+def keys(response: Response) -> list[str]:
+    assert isinstance(response.json, dict)
+    return list(response.json)
 
 
 async def test_a_query_is_shown_as_it_was_written(world: World) -> None:
@@ -73,8 +73,8 @@ async def test_what_a_read_returned_can_be_written_back(world: World) -> None:
     query_id = await create(world)
     shown = (await world.get(f"/v1/query/{query_id}")).json
     assert isinstance(shown, list)
-    answer = await world.ask("PUT", f"/v1/query/{query_id}", json.dumps(shown[0] | {"Name": "new"}))
-    assert (answer.status, answer.body) == (200, b"")
+    response = await world.ask("PUT", f"/v1/query/{query_id}", json.dumps(shown[0] | {"Name": "new"}))
+    assert (response.status, response.body) == (200, b"")
     assert world.hub.state.store.queries.get(query_id).name == "new"
 
 
@@ -99,15 +99,15 @@ async def test_field_names_match_in_any_case(world: World) -> None:
     ],
 )
 async def test_a_bad_body_changes_nothing(world: World, body: str, text: str) -> None:
-    answer = await world.ask("POST", "/v1/query", body)
-    assert answer.status == 400
-    assert answer.text.startswith("Request decode failed: ")
-    assert text in answer.text
+    response = await world.ask("POST", "/v1/query", body)
+    assert response.status == 400
+    assert response.text.startswith("Request decode failed: ")
+    assert text in response.text
     assert not world.hub.state.store.queries
 
 
 async def test_refusals_have_consuls_status(world: World) -> None:
-    answers = [
+    responses = [
         await world.ask("POST", "/v1/query", "{}"),
         await world.ask("PUT", f"/v1/query/{ID}", "{}"),
         await world.ask("DELETE", f"/v1/query/{ID}"),
@@ -119,8 +119,12 @@ async def test_refusals_have_consuls_status(world: World) -> None:
         await world.get("/v1/query/none/execute?dc=dc9"),
         await world.ask("DELETE", f"/v1/query/{ID}?dc=dc9"),
     ]
-    assert [answer.status for answer in answers] == [500, 500, 500, 500, 500, 404, 404, 404, 500, 500]
-    assert [answers[5].text, answers[8].text, answers[9].text] == ["Query not found", "No path to datacenter", "No path to datacenter"]
+    assert [response.status for response in responses] == [500, 500, 500, 500, 500, 404, 404, 404, 500, 500]
+    assert [responses[5].text, responses[8].text, responses[9].text] == [
+        "Query not found",
+        "No path to datacenter",
+        "No path to datacenter",
+    ]
 
 
 @pytest.mark.ci
@@ -133,23 +137,23 @@ async def test_methods_depend_on_what_follows_the_name(world: World) -> None:
 async def test_an_execution_lists_instances_as_health_does(world: World) -> None:
     world.hub.register("n1", "web", port=80)
     await create(world, DNS={"TTL": "5s"})
-    answer = await world.get("/v1/query/q/execute")
-    assert keys(answer) == [
+    response = await world.get("/v1/query/q/execute")
+    assert keys(response) == [
         *("Service", "Nodes", "DNS", "Datacenter", "Failovers", "Index", "LastContact", "KnownLeader", "ConsistencyLevel")
     ]
-    assert isinstance(answer.json, dict)
-    (found,), (health,) = answer.json["Nodes"], (await world.get("/v1/health/service/web")).json
+    assert isinstance(response.json, dict)
+    (found,), (health,) = response.json["Nodes"], (await world.get("/v1/health/service/web")).json
     assert found | {"Checks": found["Checks"] or []} == health
-    assert (answer.json["DNS"], answer.json["Datacenter"], answer.json["Failovers"], answer.index) == ({"TTL": "5s"}, "dc1", 0, 1)
-    assert (await world.get("/v1/query/q/execute?connect=true")).json == answer.json | {"Nodes": []}
+    assert (response.json["DNS"], response.json["Datacenter"], response.json["Failovers"], response.index) == ({"TTL": "5s"}, "dc1", 0, 1)
+    assert (await world.get("/v1/query/q/execute?connect=true")).json == response.json | {"Nodes": []}
 
 
 async def test_instances_of_another_datacenter_show_it(world: World, dc2) -> None:
     dc2.register("n1", "web", port=80)
     await create(world, Service={"Service": "web", "Failover": {"Datacenters": ["dc2"]}})
-    answer = (await world.get("/v1/query/q/execute")).json
-    assert isinstance(answer, dict)
-    assert (answer["Nodes"][0]["Node"]["Datacenter"], answer["Datacenter"], answer["Failovers"]) == ("dc2", "dc2", 1)
+    response = (await world.get("/v1/query/q/execute")).json
+    assert isinstance(response, dict)
+    assert (response["Nodes"][0]["Node"]["Datacenter"], response["Datacenter"], response["Failovers"]) == ("dc2", "dc2", 1)
 
 
 async def test_parameters_of_an_execution_reach_the_catalog(world: World, executed: list[Any]) -> None:
@@ -173,10 +177,10 @@ async def test_a_proxy_names_its_client(world: World, executed: list[Any]) -> No
 
 async def test_an_explanation_shows_the_query(world: World) -> None:
     query_id = await create(world)
-    answer = await world.get("/v1/query/q/explain")
-    assert isinstance(answer.json, dict)
-    assert answer.json["Query"]["ID"] == query_id
-    assert keys(answer) == ["Query", "Index", "LastContact", "KnownLeader", "ConsistencyLevel"]
+    response = await world.get("/v1/query/q/explain")
+    assert isinstance(response.json, dict)
+    assert response.json["Query"]["ID"] == query_id
+    assert keys(response) == ["Query", "Index", "LastContact", "KnownLeader", "ConsistencyLevel"]
 
 
 async def test_a_read_needs_a_leader_unless_it_is_stale(world: World) -> None:

@@ -1,6 +1,6 @@
-"""Tells watchers once that an answer that they keep has changed (docs/design/views.md#answers-in-an-outage).
+"""Tells watchers once that a response that they keep has changed (docs/design/views.md#answers-in-an-outage).
 
-The server remembers only a name and an index for each answer, until the next change of that name. Pure.
+The server remembers only a name and an index for each response, until the next change of that name. Pure.
 """
 
 from __future__ import annotations
@@ -19,60 +19,60 @@ MAX_OF_SERVER: Final = 262_144
 
 
 class Keeper:
-    """The answers that the watcher of one stream keeps. ``tell`` sends it a notice."""
+    """The responses that the watcher of one stream keeps. ``tell`` sends it a notice."""
 
-    __slots__ = ("answers", "tell")
+    __slots__ = ("responses", "tell")
 
     def __init__(self, tell: Callable[[KeptNotice], None]) -> None:
         self.tell = tell
-        self.answers: OrderedDict[int, Topic] = OrderedDict()
+        self.responses: OrderedDict[int, Topic] = OrderedDict()
         """By mark, the oldest first."""
 
 
-_Answer: TypeAlias = tuple[Keeper, int]
+_Response: TypeAlias = tuple[Keeper, int]
 
 
-class KeptAnswers:
-    """The answers of all streams. Topics are normalized."""
+class KeptResponses:
+    """The responses of all streams. Topics are normalized."""
 
     def __init__(self) -> None:
-        self._by_topic: dict[Topic, dict[_Answer, int]] = {}
-        self._by_age: OrderedDict[_Answer, None] = OrderedDict()
+        self._by_topic: dict[Topic, dict[_Response, int]] = {}
+        self._by_age: OrderedDict[_Response, None] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._by_age)
 
     def add(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
-        """Remembers an answer that shows the changes up to ``index``. It replaces an earlier one with that mark."""
-        if mark in keeper.answers:
+        """Remembers a response that shows the changes up to ``index``. It replaces an earlier one with that mark."""
+        if mark in keeper.responses:
             self._remove(keeper, mark)
-        elif len(keeper.answers) >= MAX_OF_STREAM:
-            self._forget(keeper, next(iter(keeper.answers)))
+        elif len(keeper.responses) >= MAX_OF_STREAM:
+            self._forget(keeper, next(iter(keeper.responses)))
         elif len(self._by_age) >= MAX_OF_SERVER:
             self._forget(*next(iter(self._by_age)))
-        answer = (keeper, mark)
-        keeper.answers[mark] = topic
-        self._by_age[answer] = None
-        self._by_topic.setdefault(topic, {})[answer] = index
+        response = (keeper, mark)
+        keeper.responses[mark] = topic
+        self._by_age[response] = None
+        self._by_topic.setdefault(topic, {})[response] = index
 
     def changed(self, topic: Topic, index: int) -> None:
-        """Takes a change. A server that lags may apply one that an answer already shows."""
-        if (answers := self._by_topic.get(topic)) is not None:
-            for keeper, mark in [answer for answer, shown in answers.items() if shown < index]:
+        """Takes a change. A server that lags may apply one that a response already shows."""
+        if (responses := self._by_topic.get(topic)) is not None:
+            for keeper, mark in [response for response, shown in responses.items() if shown < index]:
                 self._remove(keeper, mark)
                 keeper.tell(KeptNotice(mark, changed_index=index))
 
     def forget_all(self) -> None:
         """Called when the state is replaced, so that its changes are unknown."""
         for keeper in {keeper for keeper, _ in self._by_age}:
-            keeper.answers.clear()
+            keeper.responses.clear()
             keeper.tell(KeptNotice(ALL_MARKS))
         self._by_topic.clear()
         self._by_age.clear()
 
     def close(self, keeper: Keeper) -> None:
-        """Forgets the answers of a stream that has ended."""
-        for mark in tuple(keeper.answers):
+        """Forgets the responses of a stream that has ended."""
+        for mark in tuple(keeper.responses):
             self._remove(keeper, mark)
 
     def _forget(self, keeper: Keeper, mark: int) -> None:
@@ -80,8 +80,8 @@ class KeptAnswers:
         keeper.tell(KeptNotice(mark))
 
     def _remove(self, keeper: Keeper, mark: int) -> None:
-        topic = keeper.answers.pop(mark)
-        answers = self._by_topic[topic]
-        del answers[keeper, mark], self._by_age[keeper, mark]
-        if not answers:
+        topic = keeper.responses.pop(mark)
+        responses = self._by_topic[topic]
+        del responses[keeper, mark], self._by_age[keeper, mark]
+        if not responses:
             del self._by_topic[topic]

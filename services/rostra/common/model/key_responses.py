@@ -1,4 +1,4 @@
-"""Questions about keys, and their answers."""
+"""Questions about keys, and their responses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class KeyPrefix(Struct, frozen=True, gc=False):
 
 class FoundKey(Struct, frozen=True, gc=False):
     """A key, or None if it does not exist. ``index`` is the log index of its last change, deletion included; at least 1. The
-    answer to a ``KeyPrefix`` has its keys in ``listed`` instead."""
+    response to a ``KeyPrefix`` has its keys in ``listed`` instead."""
 
     record: KeyValue | None
     index: int

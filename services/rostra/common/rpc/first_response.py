@@ -11,9 +11,9 @@ from rostra.errors import RostraError, Timeout, Unavailable
 T = TypeVar("T")
 
 
-async def first_answer(calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], *, next_after_s: float, within_s: float) -> T:
-    """Returns the first answer. The next call begins when one fails, or when none has answered for ``next_after_s``. When all have failed,
-    or after ``within_s``, raises the first refusal, or else the last error or ``Timeout``."""
+async def first_response(calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], *, next_after_s: float, within_s: float) -> T:
+    """Returns the first response. The next call begins when one fails, or when none has answered for ``next_after_s``. When all have
+    failed, or after ``within_s``, raises the first refusal, or else the last error or ``Timeout``."""
     clock = asyncio.get_running_loop().time
     end = clock() + within_s
     coming = list(calls)

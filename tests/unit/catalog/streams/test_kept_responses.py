@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from rostra.catalog.topics import kept_answers
+from rostra.catalog.topics import kept_responses
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
@@ -120,7 +120,7 @@ async def test_an_answer_does_not_outlast_the_permissions_that_it_was_given_for(
 @pytest.mark.parametrize("limit", ["MAX_OF_STREAM", "MAX_OF_SERVER"])
 @in_virtual_time
 async def test_a_server_says_what_it_forgets_and_random_names_displace_nothing(monkeypatch, limit):
-    monkeypatch.setattr(kept_answers, limit, 1)
+    monkeypatch.setattr(kept_responses, limit, 1)
     async with catalogs() as both, agent_at(both, "client") as agent:
         await write(both, primary("a", "10.0.0.1"))
         await answers(agent, "db", "web", "random", "random")
@@ -159,6 +159,6 @@ async def test_a_server_that_lags_confirms_a_name_that_it_lacks_and_tells_only_a
     async with catalogs() as both:
         notices, role = [], both.east[0].role
         index = role.driver.state.applied_index + 1
-        role.stream_servicer.questions.confirm(kept_answers.Keeper(notices.append), 7, DB, index)
+        role.stream_servicer.questions.confirm(kept_responses.Keeper(notices.append), 7, DB, index)
         await write(both, primary("a", "10.0.0.1"), *CHANGES["moved"])
         assert notices == [KeptNotice(7, is_confirmed=True), KeptNotice(7, index + 1)]

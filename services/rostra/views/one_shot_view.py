@@ -1,4 +1,4 @@
-"""The first answer about a service or node. Most names that are read once are not read again soon, so it is only a list of entries."""
+"""The first response about a service or node. Most names that are read once are not read again soon, so it is only a list of entries."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from rostra.common.model.topics import Entry, Topic, Value
 from rostra.views.view import LOADS, View
 
 RECORD_BYTES: Final = 1500
-"""About how much memory an entry of an answer takes besides its texts."""
+"""About how much memory an entry of a response takes besides its texts."""
 
 T = TypeVar("T")
 
 
 def answer_size(entries: Sequence[Entry], packed_bytes: int = 0) -> int:
-    """Estimates the memory of an answer without visiting its records, as ``weight`` would. ``packed_bytes`` is their size in the message;
+    """Estimates the memory of a response without visiting its records, as ``weight`` would. ``packed_bytes`` is their size in the message;
     0: they are those of the catalog in this process."""
     return RECORD_BYTES * len(entries) + 4 * packed_bytes
 
 
-class Answer(View):
+class OneShotView(View):
     """Is read like a view, but never changes, and caches nothing. ``entries`` are in order of key. Without a ``history``, it stands
-    for an answer that has not arrived. ``renders`` counts how often readers have rendered it."""
+    for a response that has not arrived. ``renders`` counts how often readers have rendered it."""
 
     __slots__ = ("_entries", "_size", "renders")
 
@@ -91,7 +91,7 @@ class Answer(View):
         return make()
 
     def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
-        """Never calls the listener, because an answer does not change."""
+        """Never calls the listener, because a response does not change."""
         return lambda: None
 
     def announce(self) -> None:

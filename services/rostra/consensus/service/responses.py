@@ -1,4 +1,4 @@
-"""The answers of one bidirectional stream, sent in the order in which the work is completed, not in the order of the requests."""
+"""The responses of one bidirectional stream, sent in the order in which the work is completed, not in the order of the requests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rostra.common.loop.stream_tasks import StreamTasks
 T = TypeVar("T")
 
 
-class Answers(Generic[T]):
+class Responses(Generic[T]):
     """Handles at most ``limit`` requests at a time. Each ``begin`` needs one answer: from ``end``, or from a job given to ``start``."""
 
     def __init__(self, limit: int) -> None:
@@ -28,18 +28,18 @@ class Answers(Generic[T]):
         """Runs ``job``, whose result answers a request that was begun."""
         self._tasks.start(self._run(job), "consensus: stream request")
 
-    def end(self, answer: T, requests: int = 1) -> None:
+    def end(self, response: T, requests: int = 1) -> None:
         """Answers a request that was begun, or several."""
-        self._done.put_nowait(answer)
+        self._done.put_nowait(response)
         for _ in range(requests):
             self._slots.release()
 
     async def of(self, take: Coroutine[Any, Any, None]) -> AsyncGenerator[T, None]:
-        """Yields the answers. ``take`` reads the requests. Ends when ``take`` has ended and every request is answered."""
+        """Yields the responses. ``take`` reads the requests. Ends when ``take`` has ended and every request is answered."""
         async with self._tasks:
             self._tasks.start(self._take(take), "consensus: stream requests")
-            while (answer := await self._done.get()) is not None:
-                yield answer
+            while (response := await self._done.get()) is not None:
+                yield response
 
     async def _run(self, job: Coroutine[Any, Any, T]) -> None:
         try:

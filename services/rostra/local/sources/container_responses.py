@@ -1,4 +1,4 @@
-"""The parts of the Docker Engine API's answers that the source of containers reads (https://docs.docker.com/reference/api/engine/).
+"""The parts of the Docker Engine API's responses that the source of containers reads (https://docs.docker.com/reference/api/engine/).
 
 Docker and Podman write ``null`` for many empty lists and tables.
 """
@@ -13,21 +13,21 @@ from msgspec import Raw, Struct
 ALIVE: Final = frozenset({"running", "paused", "stopping"})
 
 
-class _Answer(Struct, frozen=True, rename="pascal"):
+class _EngineResponse(Struct, frozen=True, rename="pascal"):
     pass
 
 
-class Health(_Answer, frozen=True):
+class Health(_EngineResponse, frozen=True):
     status: str = ""
 
 
-class State(_Answer, frozen=True):
+class State(_EngineResponse, frozen=True):
     status: str
     health: Health | None = None
     started_at: datetime | None = None
 
 
-class Config(_Answer, frozen=True):
+class Config(_EngineResponse, frozen=True):
     image: str = ""
     env: list[str] | None = None
     labels: dict[str, str] | None = None
@@ -35,11 +35,11 @@ class Config(_Answer, frozen=True):
     stop_signal: str = ""
 
 
-class HostConfig(_Answer, frozen=True):
+class HostConfig(_EngineResponse, frozen=True):
     network_mode: str = ""
 
 
-class Binding(_Answer, frozen=True):
+class Binding(_EngineResponse, frozen=True):
     host_ip: str = ""
     host_port: str = ""
 
@@ -49,13 +49,13 @@ class Network(Struct, frozen=True, rename={"ipv4": "IPAddress", "ipv6": "GlobalI
     ipv6: str = ""
 
 
-class NetworkSettings(_Answer, frozen=True):
+class NetworkSettings(_EngineResponse, frozen=True):
     ports: dict[str, list[Binding] | None] | None = None
     networks: dict[str, Network] | None = None
 
 
-class Container(_Answer, frozen=True):
-    """The answer of ``GET /containers/ID/json``."""
+class Container(_EngineResponse, frozen=True):
+    """The response of ``GET /containers/ID/json``."""
 
     name: str
     state: State
@@ -78,13 +78,13 @@ class Container(_Answer, frozen=True):
         return (self.config.labels or {}).get(f"com.docker.compose.{key}", "")
 
 
-class Image(_Answer, frozen=True):
-    """The answer of ``GET /images/ID/json``."""
+class Image(_EngineResponse, frozen=True):
+    """The response of ``GET /images/ID/json``."""
 
     config: Config | None = None
 
 
-class NetworkDetails(_Answer, frozen=True):
+class NetworkDetails(_EngineResponse, frozen=True):
     """An entry of ``GET /networks``."""
 
     name: str = ""
@@ -108,7 +108,7 @@ class Actor(Struct, frozen=True, rename={"id": "ID", "attributes": "Attributes"}
     attributes: dict[str, str] | None = None
 
 
-class Event(_Answer, frozen=True):
+class Event(_EngineResponse, frozen=True):
     """One line of ``GET /events``."""
 
     type: str = ""

@@ -1,4 +1,4 @@
-"""An answer, and its bytes. Cached responses and all others are encoded here, so the bytes cannot differ."""
+"""A response, and its bytes. Cached responses and all others are encoded here, so the bytes cannot differ."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Header: TypeAlias = tuple[bytes, bytes]
 JSON: Final[Header] = (b"Content-Type", b"application/json")
 TEXT: Final[Header] = (b"Content-Type", b"text/plain; charset=utf-8")
 ACL_POLICY: Final = b"X-Consul-Default-ACL-Policy"
-"""Sent with every answer, as in Consul since 1.9."""
+"""Sent with every response, as in Consul since 1.9."""
 VARY: Final[Header] = (b"Vary", b"Accept-Encoding")
 
 KEEPS: Final = b""
@@ -35,7 +35,7 @@ _PHRASES: Final = {status.value: f"HTTP/1.1 {status.value} {status.phrase}".enco
 
 
 class HttpError(RostraError):
-    """An answer with this status and text. For cases where Consul's status differs from that of ``rostra.common.rpc.status``."""
+    """A response with this status and text. For cases where Consul's status differs from that of ``rostra.common.rpc.status``."""
 
     def __init__(self, status: int, text: str, headers: Sequence[Header] = ()) -> None:
         super().__init__(text)
@@ -43,7 +43,7 @@ class HttpError(RostraError):
         self.headers = tuple(headers)
 
 
-class Answer(Struct, frozen=True):
+class HttpResponse(Struct, frozen=True):
     """Status, headers and body. Date, length and connection headers are added when it is sent."""
 
     status: int = 200
@@ -51,8 +51,8 @@ class Answer(Struct, frozen=True):
     body: bytes = b""
 
 
-class StreamedAnswer(Struct, frozen=True):
-    """An answer of unknown length, sent in chunks until the client disconnects or the chunks end. With ``has_end``, an error in the middle
+class StreamedResponse(Struct, frozen=True):
+    """A response of unknown length, sent in chunks until the client disconnects or the chunks end. With ``has_end``, an error in the middle
     breaks the connection, because an incomplete answer must not look complete."""
 
     headers: Sequence[Header]
@@ -61,9 +61,9 @@ class StreamedAnswer(Struct, frozen=True):
 
 
 FILTERED: Final[Header] = (b"X-Consul-Results-Filtered-By-ACLs", b"true")
-"""Sent if the answer may lack entries that the token may not read."""
-DONE: Final = Answer()
-"""Consul's answer to a successful write to the agent: 200 without a body."""
+"""Sent if the response may lack entries that the token may not read."""
+DONE: Final = HttpResponse()
+"""Consul's response to a successful write to the agent: 200 without a body."""
 
 
 def header_text(text: str) -> bytes:
@@ -77,28 +77,28 @@ def filtered_if(may_hide: bool) -> tuple[Header, ...]:
     return (FILTERED,) if may_hide else ()
 
 
-def json_answer(body: bytes, *, status: int = 200, headers: Sequence[Header] = ()) -> Answer:
+def json_response(body: bytes, *, status: int = 200, headers: Sequence[Header] = ()) -> HttpResponse:
     """JSON that is encoded already."""
-    return Answer(status, (JSON, VARY, *headers), body)
+    return HttpResponse(status, (JSON, VARY, *headers), body)
 
 
-def text_answer(status: int, text: str, headers: Sequence[Header] = ()) -> Answer:
+def text_response(status: int, text: str, headers: Sequence[Header] = ()) -> HttpResponse:
     """One line of text for a person. Consul's clients compare these texts."""
-    return Answer(status, (TEXT, VARY, *headers), text.encode(errors="replace"))
+    return HttpResponse(status, (TEXT, VARY, *headers), text.encode(errors="replace"))
 
 
-def error_answer(error: RostraError) -> Answer:
+def error_response(error: RostraError) -> HttpResponse:
     """The text of the error as plain text, as in Consul (https://developer.hashicorp.com/consul/api-docs/api-structure)."""
     match error:
         case HttpError():
-            return text_answer(error.status, str(error), error.headers)
+            return text_response(error.status, str(error), error.headers)
         case Busy():
             status = 503 if isinstance(error, RateLimited) else http_status(error)
             if isinstance(error, Overloaded):
                 status = 500  # Consul's Go library and Patroni retry after this status
-            return text_answer(status, str(error), ((b"Retry-After", str(max(1, round(error.retry_after_s))).encode()),))
+            return text_response(status, str(error), ((b"Retry-After", str(max(1, round(error.retry_after_s))).encode()),))
         case _:
-            return text_answer(http_status(error), str(error))
+            return text_response(http_status(error), str(error))
 
 
 class Date:
@@ -127,6 +127,6 @@ def with_request_id(encoded: bytes, trace: str) -> bytes:
     return encoded.replace(b"\r\n", b"\r\nX-Request-Id: %b\r\n" % trace.partition(" ")[0].encode(), 1)
 
 
-def encode(answer: Answer, date: bytes, connection: bytes = KEEPS) -> bytes:
-    """The whole answer in wire format."""
-    return encode_head(answer.status, answer.headers, date, LENGTH % len(answer.body), connection) + answer.body
+def encode(response: HttpResponse, date: bytes, connection: bytes = KEEPS) -> bytes:
+    """The whole response in wire format."""
+    return encode_head(response.status, response.headers, date, LENGTH % len(response.body), connection) + response.body
