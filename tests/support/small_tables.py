@@ -16,7 +16,7 @@ TABLES = {
     "catalog.console.kept_rows": ("MAX_KEPT",),
     "catalog.core.results": ("MAX_RESULTS",),
     "catalog.discovery.repeated": ("MAX_REMEMBERED",),
-    "catalog.topics.kept_answers": ("MAX_OF_SERVER",),
+    "catalog.topics.kept_responses": ("MAX_OF_SERVER",),
     "catalog.topics.publisher": ("MAX_RING_DELTAS",),
     "catalog.authorization.access_control": ("MAX_CALLERS",),
     "catalog.store.changes": ("MAX_EFFECTS", "MAX_KEYS"),

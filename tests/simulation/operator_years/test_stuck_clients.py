@@ -26,12 +26,12 @@ def test_a_rotation_waits_once_for_a_stuck_client_and_names_it_and_the_client_re
         years = Years(site)
         for each in ("begin 1", "admit c2"):
             years.do(each)
-        before = years._leader.state.access.heritage
+        before = years._leader.state.access.cluster_secrets
         with pytest.MonkeyPatch.context() as patch:
             fault(patch, years.machines["c1"])
             directory, token = [years.secrets] if command[0] == "all" else [], _token_in(years.secrets / "admin.env")
             said = site.rostra("rotate", *command, *directory, token=token, patience_s=LESS_THAN_TWO_WAITS_S)
-            after = years._leader.state.access.heritage
+            after = years._leader.state.access.cluster_secrets
             assert (before.authority in after.trusted) == (command[0] == "gossip-key")
             assert (before.gossip_keys[0] in after.gossip_keys) == (command[0] == "authority")
             assert command[0] != "all" or SKIPPED in said

@@ -463,7 +463,7 @@ class Years:
         def missing():
             if (leader := self._leader) is None:
                 return "there is no leader" if needs_leader or self._has_quorum() else ""
-            secrets = leader.state.access.heritage
+            secrets = leader.state.access.cluster_secrets
             if lacking := next(filter(None, (not_back(each, leader) for each in self.machines.values() if _is_present(each))), ""):
                 return lacking
             is_changing = secrets.next_gossip_key or secrets.trusts_former
@@ -524,7 +524,7 @@ class Years:
         """The agent of the leader, if its catalog serves."""
         leader = self.site.logs[-1].leader if self.site.logs else None
         agent = leader and leader.machine.agent
-        return agent if agent and agent.catalog.ready and agent.state.access.heritage is not None else None
+        return agent if agent and agent.catalog.ready and agent.state.access.cluster_secrets is not None else None
 
     def _has_quorum(self):
         voters = [each.store_id for each in self.site.logs[-1].members.values() if each.voter]
@@ -532,7 +532,7 @@ class Years:
 
     def _essentials(self):
         access = self._leader.state.access
-        return essentials(access.heritage, access.tokens)
+        return essentials(access.cluster_secrets, access.tokens)
 
     def _choose_desk(self, *, avoids="", waits=True):
         """Chooses the server at which commands run: the last one, so that it is mostly no leader. Returns whether there is one."""
@@ -560,7 +560,7 @@ class Years:
 
     def _may_change_authority(self):
         """``rotate all`` may need two changes."""
-        return len(self._leader.state.access.heritage.former_authorities) + 2 <= MAX_BRIDGES
+        return len(self._leader.state.access.cluster_secrets.former_authorities) + 2 <= MAX_BRIDGES
 
     def _rostra(self, *arguments, changes_secret=False):
         """A change of a secret waits for a server that is away. The operator then presses Ctrl-C."""

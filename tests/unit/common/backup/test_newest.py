@@ -64,7 +64,7 @@ def test_a_cluster_that_has_begun_anew_does_not_hide_the_lost_one(place, name):
 def test_a_restored_cluster_continues_all_before_it(place, first_key):
     place.save(A, 900, 0, to=first_key)
     place.save(B, 3, 10)
-    second = place.save(B, 9, 20, heritage=ClusterSecrets("ca", "key", (), "consul", ancestors=(A,)))  # as version 0.4 wrote it
+    second = place.save(B, 9, 20, cluster_secrets=ClusterSecrets("ca", "key", (), "consul", ancestors=(A,)))  # as version 0.4 wrote it
     assert place.chosen() == (second,)
     third = place.save(C, 5, 30, ancestors=(A, B))
     assert place.chosen() == (third,)
@@ -157,7 +157,7 @@ def test_an_older_file_with_a_lost_key_is_not_in_the_way(place):
 
 
 def test_a_cluster_begins_from_the_newest_file_with_its_secrets(place):
-    sealed, plain = place.save(A, 10, 0), place.save(A, 20, 60, "plain.snap", to="", heritage=UNSET)
+    sealed, plain = place.save(A, 10, 0), place.save(A, 20, 60, "plain.snap", to="", cluster_secrets=UNSET)
     assert place.chosen() == (plain,)
     name, note = place.chosen(needs_secrets=True)
     assert (name, note.startswith(f"{plain} is newer")) == (sealed, True)

@@ -21,7 +21,7 @@ def questions(method: str, path: str, **names: str) -> list[Any]:
 
 
 def test_a_route_without_permissions_cannot_be_made():
-    with pytest.raises(TypeError, match="rights"):
+    with pytest.raises(TypeError, match="permissions"):
         Route("GET", "/v1/new", "Shows something.", MagicMock())
 
 
