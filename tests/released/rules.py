@@ -15,8 +15,8 @@ import rostra
 NEW_TREE = Path(os.environ["RELEASED_NEW_TREE"])
 NEW_MODULE = re.compile(r"rostra\.(?!v1\.)")
 """The stubs do not count, because the release's source uses them too."""
-NEW_COMMAND = re.compile(rf"{re.escape(str(Path(sys.executable).with_name('rostra')))}\b|-m ?(rostra|pytest)\b")
-"""The command ``rostra``, or a pytest, which loads the new plugin."""
+NEW_COMMAND = re.compile(rf"{re.escape(str(Path(sys.executable).with_name('rostra')))}\b|-m ?(rostra|pytest|uvicorn)\b")
+"""The command ``rostra``; a pytest, which loads the new plugin; or uvicorn, whose application imports the new client."""
 ONLY_OLD_CODE = "runs only the release's own code"
 
 

@@ -33,10 +33,11 @@ FURTHER = (
 
 LEFT_OUT = (
     # These patch the process of the command, or a private name of the client.
-    "process/client/test_fork.py::test_case[child_does_not_keep_a_worker_registered",
+    "process/client/test_fork.py::test_a_fork_at_a_difficult_moment[child_does_not_keep_a_worker_registered",
     "unit/cli/test_changes.py::test_follow_goes_on",
     "unit/cli/test_commands.py::test_ctrl_c",
     "unit/cli/test_init.py::test_a_full_disk",
+    "unit/cli/test_main.py::test_an_installed_command_imports",
     "unit/cli/test_main.py::test_catalog_is_the_role",
     "unit/cli/test_main.py::test_ctrl_c",
     "unit/cli/test_main.py::test_the_agent_and_the_roles",
