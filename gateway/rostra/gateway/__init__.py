@@ -3,7 +3,7 @@ Its entry point is ``rostra.agent.compose.gateway``.
 
 Each directory imports only those above it:
 
-``http``     requests and answers as values, and their bytes
+``http``     request and response types, and their wire encoding
 ``reads``    reads from the views: cached responses and blocking queries
 ``api``      the endpoints, one directory for each subject
 ``console``  ``/v1/console`` and the web console

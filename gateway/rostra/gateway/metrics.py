@@ -1,4 +1,5 @@
-"""The metrics of the gateway. Labels that every request needs are looked up once, here, so that counting costs only an addition."""
+"""The gateway's Prometheus metrics. Label values that every request needs are resolved once, here, so that counting a request costs only an
+addition."""
 
 from __future__ import annotations
 
@@ -18,3 +19,5 @@ PAGES: Final = Counter("rostra_gateway_console_pages", "Pages of the web console
 LATE_RESPONSES: Final = Counter("rostra_gateway_console_late_answers", "Pages sent without their initial data, because it took too long")
 
 WAYS: Final = {way: REQUESTS.labels(way) for way in ("memo", "view", "catalog", "route")}
+"""The request counters by read path: a head recognized without parsing (memo), a view, a small read from the catalog, or the route's
+handler."""

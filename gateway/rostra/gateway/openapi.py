@@ -1,4 +1,4 @@
-"""The description of the API (OpenAPI 3.1) and the web page at ``/`` and ``/v1/openapi.html``. Both are made from the table of routes."""
+"""Generates the API description (OpenAPI 3.1) and the endpoint list at ``/`` and ``/v1/openapi.html`` from the route table."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _REFUSALS: Final = {
     429: "A rate or resource limit was exceeded.",
     500: "The request cannot be served at the moment: No cluster leader, No path to datacenter, …",
 }
-"""The statuses that every route has."""
+"""The error statuses that every route can return."""
 _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys", "progress"}
     | {"seal", "revoke-invitation", "deleted", "no-values", "edge"}
@@ -123,7 +123,7 @@ _CHOICES: Final[Mapping[str, Iterable[str]]] = {"state": STATES, "sort": ORDERS,
 
 
 def describe(routes: Sequence[Route], version: str) -> dict[str, Any]:
-    """The OpenAPI document."""
+    """Returns the OpenAPI document."""
     bodies = [route.body for route in routes if route.body is not None]
     schemas, components = msgspec.json.schema_components(bodies, ref_template="#/components/schemas/{name}")
     by_body = dict(zip(bodies, schemas, strict=True))
@@ -178,7 +178,7 @@ def _query_parameter(name: str, route: Route) -> dict[str, Any]:
 
 
 def _responses(route: Route) -> dict[str, Any]:
-    """The responses by status. A test calls every route and compares its responses with these."""
+    """Returns the OpenAPI responses of a route, by status. A test calls every route and compares its responses with these."""
     refusals = {**_REFUSALS, **route.refusals}
     if route.operation(b"") in (Operation.READ, Operation.WRITE):
         refusals[503] = "The server's rate limit is reached."
@@ -192,7 +192,7 @@ def _responses(route: Route) -> dict[str, Any]:
 
 
 class Pages:
-    """The endpoints that describe the table."""
+    """The endpoints that describe the route table."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
@@ -208,7 +208,8 @@ class Pages:
         ]  # fmt: skip
 
     async def openapi(self, _request: Request) -> HttpResponse:
-        """The first request makes the document: that takes tens of milliseconds, so a start does without, and the loop goes on."""
+        """Returns the OpenAPI document. Generating it takes tens of milliseconds, so that is done in a thread on the first request, not at
+        startup."""
         if not self._document:
             routes = self._table.routes
             self._document = await asyncio.to_thread(lambda: indent_json(msgspec.json.encode(describe(routes, VERSION))))
@@ -219,8 +220,8 @@ class Pages:
 
 
 def _page(routes: Sequence[Route], version: str, root: str) -> bytes:
-    """The table as a web page. ``root`` leads from its directory to ``/``: links are relative, for proxies that add a prefix to the
-    path."""
+    """Renders the route table as a web page. ``root`` is the relative path from the page's directory to ``/``. Links are relative so that
+    they work behind proxies that add a path prefix."""
     rows = "\n".join(
         f"<tr><td>{route.method}<td>{_linked(route, root)}<td>{html.escape(route.summary)}"
         for route in sorted(routes, key=lambda route: route.path)
@@ -237,7 +238,7 @@ def _page(routes: Sequence[Route], version: str, root: str) -> bytes:
 
 
 def _linked(route: Route, root: str) -> str:
-    """The path, as a link if a browser can open it without further parameters."""
+    """Returns the path as HTML. It is a link if a browser can open it without further parameters."""
     shown = f"<code>{html.escape(route.path)}</code>"
     is_whole = route.method == "GET" and "{" not in route.path and not route.needs_one_of
     return f'<a href="{root}{html.escape(route.path)}">{shown}</a>' if is_whole else shown

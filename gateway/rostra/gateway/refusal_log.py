@@ -18,13 +18,13 @@ log = logging.getLogger("rostra.gateway")
 REGISTRATION: Final = "registration refused"
 HEARTBEAT: Final = "heartbeat refused"
 MAX_LINES: Final = 100
-"""For each of these events, within one interval of ``LogLimit``."""
+"""Maximum number of lines for each of these events within one ``LogLimit`` interval."""
 MAX_ID_LENGTH: Final = 256
 MAX_REASON_LENGTH: Final = 1024
 
 
 class RefusalLog:
-    """The refusals of one listener. Each event has its own limit, because heartbeats are far more frequent."""
+    """The rate-limited log of one listener's refused writes. Each event has its own limit, because heartbeats are far more frequent."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock

@@ -35,7 +35,8 @@ class GatewayRole:
         ports: Ports = OWN_PORTS,
         on_wait: Callable[[float], None] | None = None,
     ) -> None:
-        """With ``tls``, HTTPS is served too if ``settings`` has a port for it. ``on_wait``: as in ``Listener``."""
+        """With ``tls``, HTTPS is served too if ``settings`` has a port for it. ``on_wait`` is passed on to the ``Acceptor`` of each
+        socket."""
         traffic = Traffic()
         self.table, self._reads = build_table(backends, settings, traffic)
         guard = Guard(
@@ -69,7 +70,7 @@ class GatewayRole:
         return self._started
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
-        """Figures for ``rostra info``."""
+        """Returns statistics for ``rostra info``."""
         return {"gateway": {"connections": str(self.listener.connections), "blocked_queries": str(self._reads.query_slots.taken)}}
 
     def reload(self, limits: Limits, web_origins: Sequence[str], *, read_only: bool) -> None:
@@ -103,7 +104,7 @@ class GatewayRole:
             self.listener.forget_unused()
 
     def drain(self) -> None:
-        """Moves the clients to other replicas: each connection is closed after its next response, and ``stop`` answers blocking queries."""
+        """Moves clients to other replicas: each connection is closed after its next response, and ``stop`` responds to blocking queries."""
         self._is_draining = self.listener.is_closing = True
 
     async def stop(self) -> None:

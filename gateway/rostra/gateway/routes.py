@@ -1,4 +1,4 @@
-"""Collects the routes of all directories. Routing, the guard, the ``Allow`` header and the API description read them.
+"""Builds the route table from all endpoint packages. Routing, permission checks, the ``Allow`` header and the API description use it.
 
 https://developer.hashicorp.com/consul/api-docs lists the endpoints.
 """
@@ -26,7 +26,7 @@ from rostra.gateway.traffic import Traffic
 
 
 def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic | None = None) -> tuple[Table, Reads]:
-    """The routes, and the reads that answer from the views of this datacenter."""
+    """Returns the route table, and the ``Reads`` object that serves reads from the views of this datacenter."""
     nodes = NodeCoordinates(backends.gossip, backends.catalog, backends.callers)
     reads = Reads(backends.reader, backends.lists, nodes, settings)
     context, table = Context(backends, settings, reads.query_slots, traffic or Traffic()), Table()
@@ -44,7 +44,7 @@ def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic 
     table.add(StatusReads(context).routes())
     table.add(agent.routes(context))
     table.add_later("/v1/console/", lambda: _module("console.endpoints").ConsoleEndpoints(context, nodes).routes())
-    if backends.acl is not None:  # otherwise ``server/unserved`` answers these paths
+    if backends.acl is not None:  # otherwise ``server/unserved`` handles these paths
         table.add_later("/v1/acl/|/v1/internal/acl/", lambda: _module("api.acl").routes(context, backends.acl, table))
     return table, reads
 

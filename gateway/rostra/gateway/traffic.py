@@ -1,5 +1,7 @@
-"""The requests, errors and latencies of the last minutes, for the charts of the web console. It has no timer: time without a report had
-no requests."""
+"""Records the requests, errors and latencies of the last minutes, for the charts of the web console.
+
+The HTTP listener calls ``Traffic.report`` about once a second. No timer is needed: an interval without a report had no requests.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +14,11 @@ from msgspec import Struct, field
 STEP_S: Final = 5
 STEPS: Final = 120
 SAMPLES: Final = 32
-"""About so many requests are timed in a second."""
+"""Approximate number of requests per second whose latency is measured."""
 
 
 class Step(Struct):
-    """``STEP_S`` seconds. The latencies are None if no request was timed."""
+    """The traffic of one interval of ``STEP_S`` seconds. The latencies are None if no request was timed."""
 
     requests: int = 0
     errors: int = 0
@@ -25,17 +27,18 @@ class Step(Struct):
 
 
 class Tally(Struct):
-    """What the connections count between two reports. They change the fields themselves, because a call would cost more."""
+    """Counters that the connections update between two reports. They write the fields directly, because a method call would cost more."""
 
     errors: int = 0
     latencies_s: list[float] = field(default_factory=list)
     stride: int = 1
-    """One request in so many is timed."""
+    """One in this many requests is timed."""
     until_timed: int = 0
+    """Requests left until the next one is timed."""
 
 
 class Traffic:
-    """The last ``STEPS`` steps of one gateway."""
+    """The last ``STEPS`` buckets of one gateway."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.tally = Tally()
@@ -43,7 +46,7 @@ class Traffic:
         self._began = clock()
         self._steps: dict[int, Step] = {}
         self._latencies_s: list[float] = []
-        """Of the newest step."""
+        """The sampled latencies of the newest bucket, sorted."""
 
     def report(self, requests: int) -> None:
         """Adds the requests since the last report, and empties the tally. Called about once a second while there are connections."""
@@ -65,7 +68,7 @@ class Traffic:
         tally.errors, tally.latencies_s = 0, []
 
     def steps(self) -> list[Step]:
-        """The complete steps since the gateway began, the oldest first."""
+        """Returns the completed buckets since the gateway started, oldest first."""
         number = self._number()
         return [self._steps.get(each) or Step() for each in range(max(0, number - STEPS), number)]
 

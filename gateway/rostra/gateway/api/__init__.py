@@ -1,6 +1,6 @@
 """The endpoints of Consul's HTTP API, one directory for each subject. Each exports its ``routes``.
 
-``base``       what the endpoints share
+``base``       routes, permissions and the base class of all endpoints
 ``discovery``  ``/v1/catalog`` and ``/v1/health``
 ``kv``         ``/v1/kv``, ``/v1/session`` and ``/v1/txn``
 ``queries``    ``/v1/query``

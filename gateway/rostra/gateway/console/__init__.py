@@ -1,34 +1,35 @@
-"""The web console.
+"""The web console, and the API behind it.
 
-One HTML page for every path below ``ui_config.content_path``, and the files that it loads:
+These modules serve one HTML page for every path below ``ui_config.content_path``, and the files that it loads:
 
-``pages``        answers the requests of browsers, and has the headers of the page
-``shell``        the HTML page
-``first``        which list a page asks for first
-``assets``       the files for the content of ``static``: scripts, a stylesheet and images
-``modules``      joins the ES modules there into few scripts
+``pages``          handles the requests of browsers, and sets the page's headers
+``shell``          the HTML page
+``first``          chooses the data that is embedded in a page
+``assets``         builds the served files from ``static``: scripts, a stylesheet and images
+``modules``        bundles the ES modules there into a few scripts
 
-``/v1/console``, which its pages, ``rostra status``, ``rostra explain`` and ``rostra changes`` read:
+These serve ``/v1/console``, which the pages, ``rostra status``, ``rostra explain`` and ``rostra changes`` read. A *verdict* is one item of
+``rostra status``: a state, a description, and advice.
 
-``endpoints``    the endpoints
-``parameters``   from a request to the messages that the servers take
-``lists``        asks the servers and the dns role
-``dns``          whether this node's DNS really answers
-``messages``     from the servers' answers to the fields of the JSON
-``hidden``       what the permissions of a token may hide
-``situation``    the lists that also need the leader, gossip or other datacenters
-``cluster``      how the servers are, in words
-``roles``        the roles of each server, as other nodes know them
-``role_reports`` queries the servers for their roles
-``certificates`` the certificates that end soon
-``status``       asks for the facts of ``rostra status``
-``verdicts``     judges them, and says what to do
-``backups``      judges whether the newest backup would bring the cluster back
-``troubles``     judges what the processes and the other nodes report of themselves
-``split_servers`` judges the disk of a log in another directory, and names agents that are too old for a split server
-``runners``      judges whether external nodes have a runner
-``places``       the coordinates of all nodes
-``watch``        a list as a stream of events
-``differences``  what changed between two responses
-``events``       the form of the stream
+``endpoints``      the endpoints
+``parameters``     converts query parameters to requests for the servers
+``lists``          fetches lists from the servers and the dns role
+``dns``            checks whether this node's DNS really resolves a name
+``messages``       converts the servers' responses to JSON fields
+``hidden``         determines what a token's permissions may hide
+``situation``      the lists that also need the leader, gossip or other datacenters
+``cluster``        describes the health of the servers in words
+``roles``          the roles of each server, as far as other nodes know them
+``role_reports``   queries the servers for their roles
+``certificates``   the certificates that expire soon
+``status``         collects the facts for ``rostra status``
+``verdicts``       turns these facts into verdicts
+``backups``        the verdict on whether the newest backup could restore the cluster
+``troubles``       the verdicts on problems that processes and other nodes report about themselves
+``split_servers``  the verdicts on servers that run as several processes: the log's disk, and agents too old to use them
+``runners``        the verdict on whether any agent runs the checks of external nodes
+``places``         the coordinates of all nodes, for the map
+``watch``          streams a list as server-sent events
+``differences``    computes what changed between two responses
+``events``         encodes and compresses such streams
 """

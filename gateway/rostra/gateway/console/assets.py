@@ -1,5 +1,5 @@
-"""The files of the web console. What the first page needs is in the page itself: each request more is a round trip. The others have an
-address with a hash over all files, so browsers may keep them for ever."""
+"""Builds the static files of the web console. Everything that the first page needs is inlined in it, because each further request costs a
+round trip. The other files have a hash of all files in their URL, so browsers may cache them forever."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ MEDIA_TYPES: Final = {
     ".css": b"text/css; charset=utf-8",
     ".png": b"image/png",
 }
-"""Only files with these endings are served."""
+"""Only files with these extensions are served."""
 
 
 class Asset(Struct, frozen=True):
-    """A file that is served. ``gzipped`` is its body, compressed as well as gzip can."""
+    """A file that is served. ``gzipped`` is its body, compressed at gzip's highest level."""
 
     media_type: bytes
     body: bytes
@@ -37,7 +37,7 @@ class Asset(Struct, frozen=True):
 
 
 class Inline(Struct, frozen=True):
-    """An element with the content of a file, and how a content security policy names it
+    """An HTML element that inlines a file, and the hash ``source`` that allows it in a content security policy
     (https://www.w3.org/TR/CSP3/#grammardef-hash-source)."""
 
     element: Event
@@ -45,8 +45,9 @@ class Inline(Struct, frozen=True):
 
 
 class Assets:
-    """The content of a directory, by relative path. Scripts are joined. ``inline`` has those and the stylesheet, ``files`` what is served:
-    the scripts of pages, and images. ``hash`` is over everything. To make this takes some ten milliseconds."""
+    """The console's files, by relative path, with the scripts bundled. ``inline`` has the scripts and the stylesheet as HTML elements.
+    ``files`` has what is served separately: the scripts of pages, and images. ``hash`` covers everything. Building this takes some tens of
+    milliseconds."""
 
     def __init__(self, directory: Path = STATIC) -> None:
         paths = {path.relative_to(directory).as_posix(): path for path in sorted(directory.rglob("*")) if path.suffix in MEDIA_TYPES}

@@ -1,4 +1,8 @@
-"""The verdict ``backups``: whether the newest backup would bring this cluster back. Pure."""
+"""Produces the ``backups`` verdict of ``rostra status``: whether the newest backup could restore this cluster. Does no I/O.
+
+A verdict is a state with a description and advice. Each server reports its last backup in its gossip tags. The report includes a *recovery
+mark*, which identifies the members and secrets that the backup contains; it is compared with the current mark from the log.
+"""
 
 from __future__ import annotations
 
@@ -13,19 +17,20 @@ from rostra.common.text.durations import format_duration
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, merged, unanswered
 
 GRACE_S: Final = 60
-"""A backup is overdue after two intervals and this time, which is for clocks that differ."""
+"""A backup is overdue after two intervals plus this time, which allows for clock skew."""
 SAVE_BY_HAND: Final = "Until all servers have version 0.5, run rostra snapshot save after each change of members or secrets."
 
 
 def needs_mark(servers: Sequence[Member]) -> bool:
-    """Whether the verdict depends on the log. It does in a secure cluster whose servers save after changes."""
+    """Whether the verdict needs the current recovery mark from the log. It does in a secure cluster whose servers save a backup after each
+    change."""
     reports = [(each, report) for each in servers if each.status is MemberStatus.ALIVE and (report := report_in(each.tags))]
     return any(report.mark and (report.mark != OUTDATED or epoch_of(server)) for server, report in reports)
 
 
 def of_backups(servers: Sequence[Member], now_s: float, present: RecoveryMark | None) -> Verdict:
-    """For the scheduled backups of the living ones among the datacenter's ``servers``. Gossip lags behind the log, so ``present`` must
-    come from a fresh read. It is None if no server has answered, and empty unless ``needs_mark``."""
+    """Returns the verdict on the scheduled backups of the datacenter's live ``servers``. ``present`` must come from a fresh read, because
+    gossip lags behind the log. It is None if no server responded, and empty unless ``needs_mark``."""
     living = [each for each in servers if each.status is MemberStatus.ALIVE]
     reports = {each.name: report for each in living if (report := report_in(each.tags))}
     if not reports:

@@ -1,4 +1,4 @@
-"""The certificates of the datacenter's nodes that end soon, from their gossip tags. Pure."""
+"""Finds the certificates of the datacenter's nodes that expire soon, from the nodes' gossip tags. Does no I/O."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, RENEWS_TAG, 
 from rostra.gateway.console.messages import Fields
 
 MAX_ROWS: Final = 10
-"""The certificates of a cluster are often made on one day, so all nodes may have one."""
+"""Maximum number of listed nodes. A cluster's certificates are often issued on the same day, so those of all nodes may expire together."""
 
 
 def certificates(members: Sequence[Member], now_s: float) -> Fields:
-    """The field of ``now``: the nodes whose certificates end first, their ``count``, and the number of living nodes that cannot report."""
+    """Returns the ``certificates`` field of ``/v1/console/now``: the nodes whose certificates expire first, the ``count`` of all such
+    nodes, and the number of live nodes that are too old to report."""
     present = [member for member in members if member.status in (MemberStatus.ALIVE, MemberStatus.FAILED)]
     firsts = sorted((found[0], member.name) for member in present if (found := endings_in(member.tags)))
     renewing = {(member.name, member.tags[RENEWS_TAG]) for member in present if RENEWS_TAG in member.tags}
@@ -30,5 +31,5 @@ def certificates(members: Sequence[Member], now_s: float) -> Fields:
 
 
 def expired_servers(servers: Sequence[Member], now_s: float) -> set[str]:
-    """The names of the servers that can open no new connection to the others, or to etcd."""
+    """Returns the names of the servers that cannot open new connections to the others, or to etcd, because a certificate has expired."""
     return {server.name for server in servers for each in endings_in(server.tags) if each.use in FOR_CONSENSUS and each.ends_s <= now_s}

@@ -1,8 +1,8 @@
-"""Says in plain words how the servers are: how many may fail, and why one is not well. Pure.
+"""Describes the health of the servers for the console and ``rostra status``: how many may fail, and why one is unhealthy. Does no I/O.
 
-Only the leader's autopilot knows that a server is well, and asking it needs ``operator:read``. Without its response, the state is unknown:
-gossip can tell that a server is gone, but not that a living one has the log or could win an election. Without a leader, the
-servers' consensus tells who the voters are.
+There are three sources. Only the leader's autopilot knows that a server is healthy, and querying it needs ``operator:read``
+(``by_autopilot``). Without its response, the state is unknown: gossip shows that a server is gone, but not that a live one has the log or
+could win an election (``by_gossip``). If there is no leader, the servers' consensus role reports who the voters are (``by_consensus``).
 """
 
 from __future__ import annotations
@@ -30,8 +30,9 @@ _NO_LEASE: Final = "its consensus is down or cannot reach etcd"
 
 
 def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip: Sequence[Member] = ()) -> Fields:
-    """The cluster as its leader sees it. ``expired`` names the servers whose certificate has ended. Autopilot calls them healthy while
-    their old connections last, but they cannot take part in an election. ``in_gossip`` are the servers as gossip knows them."""
+    """Describes the cluster as its leader sees it. ``expired`` names the servers whose certificate has expired. Autopilot considers them
+    healthy while their old connections last, but they cannot take part in an election. ``gossip_servers`` are the servers as gossip knows
+    them."""
     leader = next((server for server in found.servers if server.leader), None)
     last_index = leader.last_index if leader is not None else 0  # of autopilot's leader, this is the commit index
     rows = [_server(server, last_index, found.configuration, is_expired=server.name in expired) for server in found.servers]
@@ -76,7 +77,7 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip:
 
 
 def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led: bool, shows_servers: bool) -> Fields:
-    """The cluster without a response of its leader. ``is_led``: a leader is known. The numbers that only the leader knows are 0."""
+    """Describes the cluster from gossip alone, without a response from its leader. The numbers that only the leader knows are 0."""
     present = [server for server in servers if server.status is not MemberStatus.LEFT]
     rows = [_member(server, is_expired=server.name in expired) for server in present] if shows_servers else []
     on_etcd = are_on_etcd(servers)
@@ -107,7 +108,7 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
 
 
 def by_consensus(election: Election, expired: Container[str], in_gossip: Sequence[Member], *, shows_servers: bool = True) -> Fields:
-    """The cluster without a leader, as its servers see it. It has the fields of ``by_gossip``, and ``election``. Without
+    """Describes a cluster without a leader, as its servers see it. The result has the fields of ``by_gossip``, and ``election``. Without
     ``shows_servers``, it only counts the servers and names the missing ones."""
     members = {member.name: member for member in in_gossip}
     voters = sorted(election.voters, key=lambda voter: voter.name)
@@ -134,12 +135,12 @@ def by_consensus(election: Election, expired: Container[str], in_gossip: Sequenc
 
 
 def in_short(cluster: Fields) -> Fields:
-    """The cluster in a line."""
+    """Returns the fields for a one-line summary of the cluster."""
     return {"state": cluster["state"], "can_lose": cluster["can_lose"], "servers": cluster["voters"], "text": cluster["text"]}
 
 
 def member_counts(members: Sequence[Member]) -> Fields:
-    """How many members are in each state."""
+    """Counts the members in each state."""
     states = Counter(member.status for member in members)
     left = states[MemberStatus.LEFT] + states[MemberStatus.LEAVING]
     return {"alive": states[MemberStatus.ALIVE], "failed": states[MemberStatus.FAILED], "left": left}
@@ -157,7 +158,7 @@ def _reasons(rows: Sequence[Fields]) -> list[str]:
 
 
 def _needed(voters: int, *, on_etcd: bool) -> int:
-    """How many servers must be well for a write. etcd has its own quorum."""
+    """Returns how many servers must be healthy for a write. On etcd, one is enough, because etcd has its own quorum."""
     return 1 if on_etcd else voters // 2 + 1
 
 
@@ -166,7 +167,8 @@ def _count(servers: int) -> str:
 
 
 def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfiguration, *, is_expired: bool) -> Fields:
-    """A ``last_index`` of 0 in the result means that the leader does not know the server's log. ``behind`` then says nothing."""
+    """Returns the row for a server that autopilot lists. If the row's ``last_index`` is 0, the leader does not know the server's log, and
+    ``behind`` is meaningless."""
     behind = max(0, last_index - server.last_index) if server.last_index else 0
     reason = _EXPIRED if is_expired else "" if server.healthy else server.reason or _reason(server, behind, limits)
     return {
@@ -187,7 +189,7 @@ def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfigura
 
 
 def _reason(server: AutopilotServer, behind: int, limits: AutopilotConfiguration) -> str:
-    """Why autopilot calls the server unhealthy. It has three criteria (``rostra.catalog.cluster.server_health``)."""
+    """Returns why autopilot considers the server unhealthy. It has three criteria (``rostra.catalog.cluster.server_health``)."""
     if server.serf_status in _IN_GOSSIP:
         return _IN_GOSSIP[server.serf_status]
     if server.last_contact_ms is None:
@@ -204,7 +206,7 @@ def _voter(voter: Voter, in_gossip: Member | None, *, is_expired: bool) -> Field
 
 
 def _member(server: Member, *, is_expired: bool) -> Fields:
-    """A server of which only gossip is known. Without a ``reason``, its health is unknown."""
+    """Returns the row for a server that is known only from gossip. If ``reason`` is empty, its health is unknown."""
     return {
         "id": server.tags.get("id", ""),
         "name": server.name,

@@ -1,4 +1,4 @@
-"""What changed between two responses of a list, so that a page receives only that. Pure."""
+"""Computes the difference between two responses of a console list, so that a watching page receives only the changes. Does no I/O."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ ROW_KEYS: Final[Mapping[str, RowKey]] = {
     "instances": lambda row: msgspec.json.encode([row["node"], row["id"]]).decode(),
     "locks": lambda row: str(row["key"]),
 }
-"""The lists whose rows have a key. Other answers are sent whole after each change."""
+"""The lists whose rows have a key. Other responses are sent whole after each change."""
 
 TIMED: Final = frozenset({"index", "now_ms", "reaches_ms", "per_step"})
-"""Fields that differ because time passes. A page gets them with the next change."""
+"""Fields that change merely because time passes. They cause no event; a page gets them with the next real change."""
 
 
 def differs(before: Fields, after: Fields) -> bool:
-    """Whether a page would show something else."""
+    """Whether a page would display something different."""
     return any(before.get(name) != value for name, value in after.items() if name not in TIMED)
 
 
 def difference(before: Fields, after: Fields, key: RowKey) -> dict[str, Any]:
-    """``top`` has the changed fields besides ``rows``, ``set`` the new and changed rows by key, ``gone`` the keys of the others. ``order``
-    has the keys of all rows, and is left out if the remaining rows are in the same order."""
+    """Returns the change event for a list. ``top`` has the changed fields other than ``rows``, ``set`` the new and changed rows by key, and
+    ``gone`` the keys of removed rows. ``order`` has the keys of all rows; it is omitted if no row was added or moved."""
     old, new = ({key(row): row for row in response["rows"]} for response in (before, after))
     found = {
         "top": {name: value for name, value in after.items() if name != "rows" and before.get(name) != value},

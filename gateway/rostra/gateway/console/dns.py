@@ -1,4 +1,4 @@
-"""Whether this node's DNS really answers: the state of its process and port, and ``/v1/console/dns``."""
+"""Checks whether this node's DNS really responds: the state of its process and port, and the endpoint ``/v1/console/dns``."""
 
 from __future__ import annotations
 
@@ -27,8 +27,11 @@ _NO_RESPONSE: Final = {
 
 class DnsCheck(Subject):
     async def dns(self, request: Request, _options: ReadOptions) -> Fields:
-        """``result`` is None for a name outside of the domains or of the requested datacenter, and if the token may not read what it
-        stands for. It has no records, because the agent's token for DNS may see more than the caller."""
+        """Returns what a DNS name stands for, and whether this node resolves it.
+
+        ``result`` is None for a name outside the domains or the requested datacenter, and if the token may not read what the name stands
+        for. It never has records, because the agent's DNS token may see more than the caller.
+        """
         lookups, text = self._backends.dns_lookups, required(request.parameters, "name")
         name, result = DnsName("outside") if lookups is None else lookups.parse(text), None
         hidden = hidden_from(request, **{name.kind: name.subject}) if name.subject else []
@@ -45,7 +48,7 @@ class DnsCheck(Subject):
 
 
 def dns_service(processes: Sequence[NodeProcess]) -> str:
-    """Whether a process of this node answers DNS: ``running``, ``down`` or ``unknown``."""
+    """Returns the state of this node's DNS: ``running``, ``down`` or ``unknown``."""
     if why_closed(processes):
         return DOWN
     return "running" if any("dns" in each.roles and each.state.is_up for each in processes) else "unknown"

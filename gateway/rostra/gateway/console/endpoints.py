@@ -1,4 +1,8 @@
-"""``/v1/console``: what is wrong, since when, and what changed. For the web console, ``rostra status``, ``explain`` and ``changes``."""
+"""The routes of ``/v1/console``, which report what is wrong, since when, and what changed.
+
+The web console, ``rostra status``, ``rostra explain`` and ``rostra changes`` use them. Most routes return a *list*: the JSON behind one
+console page.
+"""
 
 from __future__ import annotations
 
@@ -33,10 +37,10 @@ STREAM_HEADERS: Final[tuple[Header, ...]] = (
     (b"Content-Type", EVENT_STREAM.encode()),
     (b"Cache-Control", b"no-store"),
     VARY,
-    (b"X-Accel-Buffering", b"no"),  # nginx would collect the events
+    (b"X-Accel-Buffering", b"no"),  # nginx would buffer the events
 )
 SHARED: Final = ("dc", "q", "state", "tag", "sort", "after", "limit", "service", "node", "id", "since", "until", "last", "kind", "before")
-"""The parameters that decide about the response of a list, besides the permissions of the token."""
+"""The parameters that determine the response of a list, besides the token's permissions."""
 SHOWN: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.SERVICE, Resource.SESSION)
 DESCRIPTIONS: Final = {
     "q": "Text that a row must contain in its name, address, tags or metadata, ignoring case.",
@@ -56,13 +60,13 @@ DESCRIPTIONS: Final = {
     "list": "The list to watch: now, services, nodes, instances, changes, locks or cluster. It takes the parameters of that list.",
     "kind": "List only changes of this kind: node, service, check or key.",
 }
-"""Parameters of ``/v1/console`` that mean something else elsewhere, or are only there."""
+"""Descriptions of the parameters that exist only in ``/v1/console``, or have a different meaning here."""
 
 Source: TypeAlias = Callable[[Request, ReadOptions], Awaitable[Fields]]
 
 
 class ConsoleEndpoints(Subject):
-    """The lists, each as one answer and some as a stream."""
+    """The console's endpoints. Every list is available as a single response, and some also as a stream."""
 
     def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
         super().__init__(context)
@@ -85,7 +89,7 @@ class ConsoleEndpoints(Subject):
         }
 
     def routes(self) -> Sequence[Route]:
-        """Names are in the query, because a path cannot have every name (``request.clean_path``)."""
+        """Returns the routes. They take names in the query, because a path cannot express every name (``request.clean_path``)."""
         route = partial(Route, "GET", checks=DEFAULT_PLACE, refusals=OLD_SERVERS, descriptions=DESCRIPTIONS)
         lists, situation, show = self._lists, self._situation, self._show
         rows = ("dc", "q", "state", "tag", "sort", "after", "limit")
@@ -125,26 +129,26 @@ class ConsoleEndpoints(Subject):
         ]  # fmt: skip
 
     async def permissions(self, request: Request) -> HttpResponse:
-        """Answers from the token's rules alone, so the menu of the console does not wait for the leader."""
+        """Lists the readable resources from the token's rules alone, so that the console's menu does not wait for the leader."""
         if (other := self._other(request)) and self._backends.datacenters.is_link(other):
             return self._json(request, {"readable": [each for each in readable_by(request) if each in ("node", "service")], "link": True})
         return self._json(request, {"readable": readable_by(request)})
 
     async def traffic(self, request: Request, _options: ReadOptions) -> Fields:
-        """``steps`` is None without agent:read."""
+        """Returns this gateway's recent traffic. The field "steps" is None without agent:read."""
         if self._other(request):
             raise invalid("dc", request.parameters.get("dc"), f"{self._settings.datacenter}, because the traffic is that of this node")
         hidden = hidden_from(request, agent=self._settings.node_name)
         return {"step_ms": STEP_S * 1000, "steps": None if hidden else self._traffic.steps(), "hidden": hidden}
 
     async def watch(self, request: Request) -> StreamedResponse:
-        """Streams one of the lists. A mistake in its parameters is answered as by the list itself."""
+        """Streams one of the lists. Invalid parameters get the same error as at the list's own endpoint."""
         name = request.parameters.get("list")
         source = self._watched.get(name)
         if source is None:
             raise invalid("list", name, f"one of {', '.join(self._watched)}")
         caller = request.permissions.caller
-        # Only the servers know whether the names of keys need the right to list them.
+        # Only the servers know whether key names need the list permission.
         listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
         unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
         sees_authors = caller.permissions.allows(Resource.ACL, Level.READ, "")  # also enforced in report mode
@@ -155,7 +159,7 @@ class ConsoleEndpoints(Subject):
         return StreamedResponse(STREAM_HEADERS, plain(events))
 
     def _show(self, source: Source) -> Handler:
-        """The endpoint that shows the result of ``source`` as JSON."""
+        """Returns a handler that sends the result of ``source`` as JSON."""
 
         async def show(request: Request) -> HttpResponse:
             fields = await source(request, AT_ONCE)

@@ -1,5 +1,5 @@
-"""Streams of texts, such as server-sent events, and their gzip form. A text is compressed once for all its readers: its part refers to
-nothing before it, so it fits into any stream."""
+"""Encodes streams of text, such as server-sent events, plain or with gzip. Each event is compressed once for all its readers: its
+compressed block refers to no earlier data, so it can be inserted into any gzip stream."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from rostra.gateway.http.encoding import encode_json
 
 _HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
 _LAST_PART: Final = b"\x03\x00"
-"""An empty part that ends the compressed data (RFC 1951 section 3.2)."""
+"""An empty final block that terminates the compressed data (RFC 1951 section 3.2)."""
 
 
 class Event:
-    """A part of a stream."""
+    """One piece of text in a stream, with its cached compressed form."""
 
     __slots__ = ("_compressed", "text")
 
@@ -26,7 +26,7 @@ class Event:
         self._compressed = compressed
 
     async def compressed(self) -> bytes:
-        """The text as a part of a compressed stream."""
+        """Returns the text as a block of a compressed stream."""
         if not self._compressed:
             self._compressed = await compress_part(self.text)
         return self._compressed
@@ -36,19 +36,19 @@ COMMENT: Final = Event(b":\n\n")
 
 
 def json_event(name: str, data: Any) -> Event:
-    """The JSON is one line, so it needs one ``data`` field."""
+    """Returns a server-sent event with JSON data. The JSON is a single line, so one ``data`` field is enough."""
     return Event(b"event: %b\ndata: %b\n\n" % (name.encode(), encode_json(data)))
 
 
 async def plain(events: AsyncGenerator[Event, None]) -> AsyncGenerator[bytes, None]:
-    """The stream for clients that do not accept gzip."""
+    """Yields the stream for clients that do not accept gzip."""
     async with aclosing(events):
         async for event in events:
             yield event.text
 
 
 async def gzipped(events: AsyncGenerator[Event, None]) -> AsyncGenerator[bytes, None]:
-    """The stream as gzip (RFC 1952)."""
+    """Yields the stream as gzip (RFC 1952)."""
     head, checksum, size = _HEADER, 0, 0
     async with aclosing(events):
         async for event in events:

@@ -1,6 +1,8 @@
-"""What a page of the web console needs first: its module and a list. The agent sends the response with the page, which saves a round trip.
+"""Determines what a console page needs first: its JavaScript module and its initial data, a list from ``/v1/console``. The agent embeds
+that data in the page, which saves a round trip.
 
-``static/routes.js`` and the modules in ``static/pages`` decide the same in the browser. Where they differ, the page asks itself.
+``static/routes.js`` and the modules in ``static/pages`` make the same decision in the browser. If they decide differently, the page fetches
+the data itself.
 """
 
 from __future__ import annotations
@@ -24,11 +26,12 @@ OTHERS: Final = {
     "acls": "access",
     "intentions": "services",
 }
-"""The modules of the pages without a question, by the first part of their path."""
+"""The modules of the pages that have no initial data, by the first segment of their path."""
 
 
 class Question(NamedTuple):
-    """A list below ``/v1/console`` and its parameters. ``module`` is the page that asks. Both are empty if there is none."""
+    """The request for a page's initial data: a list below ``/v1/console``, and its parameters. ``module`` is the page's script. ``module``
+    and ``list`` are empty if the page has none."""
 
     module: str
     list: str
@@ -45,7 +48,8 @@ class Question(NamedTuple):
 
 
 def first_question(below: str, query: str, datacenter: str) -> Question:
-    """The question of the page at the path ``below`` the console. Pages without a list, or with one that takes long, have none."""
+    """Returns the initial request of the page at ``below``, a path relative to the console. Its ``list`` is empty for pages without a list,
+    or with a slow one."""
     first, *segments = map(unquote, below.rstrip("/").split("/"))
     if first in ("setting", "settings"):
         return Question("pages/settings.js", "", {})
@@ -63,8 +67,8 @@ def first_question(below: str, query: str, datacenter: str) -> Question:
 
 
 def _list_of(segments: Sequence[str]) -> tuple[str, str, Sequence[str], Sequence[str]] | None:
-    """The module, the list, the names of service, node and instance in the path, and the parameters of the page that are passed on.
-    Addresses of Consul's console may end in the name of a tab."""
+    """Matches a page's path. Returns its module, its list, the service, node and instance in the path, and the query parameters to pass on.
+    URLs of Consul's console may end in the name of a tab."""
     match segments:
         case [] | ["now"]:
             return "now", "now", (), ()

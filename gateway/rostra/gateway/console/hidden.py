@@ -1,6 +1,6 @@
-"""What the permissions of a token may hide in a response of the console.
+"""Determines what a token's permissions may hide in a console response.
 
-The rules of the token decide, not the data. So a response does not reveal whether anything is hidden, and needs nothing of the servers.
+This depends only on the token's rules, not on the data. So it does not reveal whether anything is hidden, and needs no server.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from rostra.gateway.http.response import FILTERED, Header
 
 
 def hidden_from(request: Request, **names: str) -> list[str]:
-    """Returns the resources that the token may not read completely, for the field ``hidden``. Each argument is a resource on which the
-    response depends, with the one name that matters; empty: all names."""
+    """Returns the resources that the token may not read completely, for the field ``hidden``. Each keyword is a resource that the response
+    depends on. Its value is the one name that matters, or an empty string for all names."""
     caller = request.permissions.caller
 
     def may_read(resource: Resource, name: str) -> bool:
@@ -29,5 +29,5 @@ def readable_by(request: Request) -> list[str]:
 
 
 def filter_headers(hidden: Sequence[str]) -> tuple[Header, ...]:
-    """The header with which the rest of the API says the same."""
+    """Returns the header that marks a filtered response in the rest of the API, if anything is ``hidden``."""
     return (FILTERED,) if hidden else ()

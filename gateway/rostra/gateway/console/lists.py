@@ -1,7 +1,7 @@
-"""Asks the servers for the lists of the console. Each method takes the parameters of its endpoint, and returns the fields of the JSON.
+"""Fetches the console's lists from the servers. Each method takes the request of its endpoint, and returns the fields of the JSON.
 
-The servers are asked for their present state (``STALE``), because the console must also show a cluster without a leader. Each response
-says what limits it: ``known_leader`` is false if it may be old, and ``hidden`` names the resources of which the token may not read all.
+All reads are stale reads, because the console must also work in a cluster without a leader. Each response states its limitations:
+``known_leader`` is false if it may be out of date, and ``hidden`` names the resources that the token may not read completely.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ Response = TypeVar("Response")
 
 AT_ONCE: Final = ReadOptions(Consistency.STALE)
 EXPLAIN_S: Final = 1.0
-"""How long a list of instances waits for what the dns role says about them."""
+"""How long a list of instances waits for the dns role to explain whether each one is in DNS."""
 MAX_EXPLAINED: Final = 50
-"""Most services of one node whose instances are explained: each needs a view of the service."""
+"""Maximum number of a node's services whose instances are explained. Each needs a view of the service."""
 
 
 class Lists:
-    """Each public method is a list. With a ``wait_index`` it waits until the list may have changed."""
+    """The console's lists, one per method. If ``options`` has a ``wait_index``, a method blocks until its list may have changed."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class Lists:
         return await self._ask(request, lambda client: client.list_node_health(wanted, options), service="", node=wanted.node)
 
     async def instances(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
-        """The instances of a service or of a node, with what DNS says about them."""
+        """Lists the instances of a service or of a node, and whether each is in DNS."""
         service, node, instance = (request.parameters.get(name) for name in ("service", "node", "id"))
         if not service and not node:
             raise HttpError(400, "Bad request: the parameter service or node is missing")
@@ -95,7 +95,7 @@ class Lists:
         return await self._ask(request, lambda client: client.get_node_impact(node, options), service="", node="")
 
     async def locks(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
-        """``next`` is escaped, because a key may be any bytes."""
+        """Lists the locked keys. ``next`` is percent-encoded, because a key may contain any bytes."""
         wanted = read.locks(request.parameters)
         response = await self._message(request, lambda client: client.list_locks(wanted, options))
         return {**await _fields(request, response, key="", session=""), "next": quote(response.next)}
@@ -105,7 +105,7 @@ class Lists:
         return await self._ask(request, lambda client: client.find(text, limit, options), service="", node="", key="", query="")
 
     async def overview(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
-        """The servers' part of ``now``."""
+        """Returns the part of ``/v1/console/now`` that comes from the catalog."""
         return await self._ask(request, lambda client: client.get_overview(options), service="", node="", key="")
 
     async def _ask(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]], **names: str) -> Fields:
@@ -123,14 +123,16 @@ class Lists:
             raise no_path() from error
 
     def elsewhere(self, request: Request) -> str:
-        """The datacenter that the request names; empty: this one."""
+        """Returns the datacenter that the request names, or an empty string if it is this one."""
         return other_datacenter(request.parameters.get("dc"), self._datacenter)
 
     async def _explain(self, request: Request, service: str, rows: Sequence[Fields]) -> Fields:
-        """Adds ``dns`` to the rows. It is None where the dns role does not know the instance, or does not answer. Returns what DNS says
-        about the service as a whole; nothing for a list of several.
+        """Adds the field ``dns`` to each row: whether DNS returns the instance, and if not, why. It is None if the dns role does not know
+        the instance, or does not respond. Returns the DNS fields for the service as a whole, which are empty for a list of several
+        services.
 
-        A gateway has a dns role of its own, which explains also while the process with the DNS port is down."""
+        A gateway has its own dns role, which can explain even while the process with the DNS port is down.
+        """
         processes = self._processes()
         state = dns_service(processes)
         if reason := why_closed(processes):
@@ -151,7 +153,8 @@ class Lists:
         return {"dns_service": state, "dns_name": whole.name, "dns_ttl_s": whole.ttl_s, "dns_answered": whole.answered}
 
     async def _verify(self, name: str, rows: Sequence[Fields]) -> Fields:
-        """Corrects the rows if DNS fails. Without a leader, the catalog may list instances from data that DNS does not trust."""
+        """Resolves the name, and corrects the rows if that fails. Without a leader, the catalog may list instances from data that DNS
+        considers too stale."""
         if self._lookups is None or not (result := await self._lookups.resolve(name)).is_failure:
             return {}
         for row in rows:
@@ -160,7 +163,7 @@ class Lists:
         return {"dns_answered": 0}
 
     async def _explanation(self, service: str, instances: Sequence[tuple[str, str]], datacenter: str) -> dns_pb2.ExplainResponse:
-        """Empty if the dns role does not answer."""
+        """Returns the dns role's explanation for some instances of a service, or an empty one if it does not respond."""
         try:
             async with asyncio.timeout(EXPLAIN_S):
                 return await self._dns.explain(service, instances, datacenter=datacenter)
@@ -169,7 +172,8 @@ class Lists:
 
 
 async def _fields(request: Request, response: Message, **names: str) -> Fields:
-    """The fields of the JSON. ``names`` are those of ``hidden_from``. Only the servers know whether listing keys needs its own right."""
+    """Converts a response to JSON fields, and adds ``hidden``. ``names`` is passed to ``hidden_from``. Only the servers know whether
+    listing keys needs its own permission, so they report that."""
     fields = await answer_fields(response)
     unlisted = ["key"] if fields.pop("hides_keys", False) else []
     return {**fields, "hidden": sorted({*hidden_from(request, **names), *unlisted})}

@@ -1,5 +1,5 @@
-"""Turns answers of ``ConsoleService`` into the values of the JSON. All fields are there, also those with their default value, because the
-contract then describes the JSON too."""
+"""Converts the protobuf responses of ``ConsoleService`` to JSON values. Fields with default values are included, so that the ``.proto``
+file also describes the JSON."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ _UNSPECIFIED: Final = "UNSPECIFIED"
 
 
 async def answer_fields(response: Message) -> Fields:
-    """The fields of a response. Those of ``summary`` are at the top, and so are ``index`` and ``known_leader`` of ``meta``. The rows are
-    converted in slices, because a thousand of them take longer than the loop may be blocked."""
+    """Returns the fields of a response. The fields of ``summary``, and ``index`` and ``known_leader`` of ``meta``, are moved to the top
+    level. Rows are converted in time slices, because a thousand of them would block the event loop too long."""
     fields: Fields = {}
     for name, convert in _converters(response.DESCRIPTOR):
         value = getattr(response, name)
@@ -35,7 +35,8 @@ async def answer_fields(response: Message) -> Fields:
 
 
 def fields_of(message: Message) -> Fields:
-    """The fields by name. An enum value is its word (``passing``), or empty if it is unspecified. Bytes are text."""
+    """Returns a message's fields by name. An enum value becomes a word such as ``passing``, or an empty string if unspecified. Bytes become
+    text."""
     return {
         name: getattr(message, name) if convert is None else convert(getattr(message, name))
         for name, convert in _converters(message.DESCRIPTOR)
@@ -44,7 +45,7 @@ def fields_of(message: Message) -> Fields:
 
 @cache
 def _converters(message: Descriptor) -> Sequence[tuple[str, Converter | None]]:
-    """The fields of a type of message, with what converts their values. None: they stay as they are."""
+    """Returns the name and the converter of each field of a message type. The converter is None for values that need none."""
     return [(field.name, _converter(field)) for field in message.fields]
 
 
@@ -70,5 +71,5 @@ def _words(enum: EnumDescriptor) -> dict[int, str]:
 
 
 def key_text(key: bytes) -> str:
-    """A key as text. What is not UTF-8 is shown as in ``/v1/kv``."""
+    """Decodes a key. Invalid UTF-8 is replaced, as in ``/v1/kv``."""
     return key.decode(errors="replace")

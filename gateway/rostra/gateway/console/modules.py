@@ -1,11 +1,11 @@
-"""Joins ES modules, so that a page is one answer and not twenty, each with a round trip. Pure.
+"""Bundles the console's ES modules, so that a page needs one response instead of twenty round trips. Does no I/O.
 
-``COMMON`` has what ``main.js`` imports, and what several pages import. Each page has the rest of what it needs, and ``main.js`` runs last.
-A joined module is a function that returns its exports, so its other names stay its own. Scripts in an HTML page cannot import each other.
-They find the modules of others in ``$modules``, and pages add themselves to ``$pages``.
+The bundle ``COMMON`` has what ``main.js`` imports, and what several pages import. Each page's bundle has the rest of what it needs, and
+``main.js`` runs last. Each module is wrapped in a function that returns its exports, so its other names stay private. Inline scripts cannot
+import each other, so they find shared modules in the global ``$modules``, and pages register themselves in ``$pages``.
 
-This is for modules as ``deno fmt`` writes them: each ``import`` and ``export`` begins a line. They must not import each other in a circle.
-A template literal must not span lines.
+The modules must be formatted by ``deno fmt``, so that each ``import`` and ``export`` starts a line. They must have no circular imports, and
+no template literal that spans lines.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _DEFAULT_NAME: Final = "$default"
 
 
 def joined(sources: Mapping[str, str]) -> dict[str, str]:
-    """The scripts, by path: ``COMMON``, ``MAIN`` and those in ``PAGES``."""
+    """Returns the bundled scripts, by path: ``COMMON``, ``MAIN`` and those in ``PAGES``."""
     imports = {name: [_target(name, reference) for _, reference in _IMPORT.findall(source)] for name, source in sources.items()}
     pages = [name for name in sources if name.startswith(PAGES)]
     users = Counter(module for page in pages for module in _with_imports([page], imports))
@@ -52,12 +52,12 @@ def joined(sources: Mapping[str, str]) -> dict[str, str]:
 
 
 def compact(source: str) -> str:
-    """A script or stylesheet without indentation, and without comments on lines of their own."""
+    """Returns a script or stylesheet without indentation, and without comments on lines of their own."""
     return _INDENT.sub("", _COMMENT.sub("", source)).lstrip()
 
 
 def _with_imports(names: Iterable[str], imports: Mapping[str, Sequence[str]]) -> list[str]:
-    """These modules and all that they import, in the order in which they run."""
+    """Returns these modules and all that they import, in the order in which they run."""
     found: list[str] = []
 
     def visit(name: str, importers: Sequence[str]) -> None:
@@ -74,7 +74,7 @@ def _with_imports(names: Iterable[str], imports: Mapping[str, Sequence[str]]) ->
 
 
 def _function(name: str, source: str) -> str:
-    """The module as a constant with its exports."""
+    """Returns JavaScript that runs the module, and defines a constant with its exports."""
     exports = [exported for _, exported in _EXPORT.findall(source)]
     body = _IMPORT.sub(lambda found: _constants(name, *found.groups()), compact(source))
     body = _EXPORT.sub(r"\1", body)
@@ -85,7 +85,7 @@ def _function(name: str, source: str) -> str:
 
 
 def _constants(name: str, names: str | None, reference: str) -> str:
-    """What an ``import`` becomes."""
+    """Returns the ``const`` declaration that replaces an ``import``."""
     return f"const {names.replace(' as ', ': ')} = {_variable(_target(name, reference))};\n" if names else ""
 
 
@@ -94,5 +94,5 @@ def _target(name: str, reference: str) -> str:
 
 
 def _variable(name: str) -> str:
-    """No name in a module begins like this."""
+    """Returns the variable name for a module. It starts with a dollar sign, unlike any name inside a module."""
     return f"${re.sub(r'[^a-z0-9]', '_', name.removesuffix('.js').lower())}"

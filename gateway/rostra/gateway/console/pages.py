@@ -1,6 +1,7 @@
-"""Answers the requests for the web console. Every path that is not a file gets the same page: the browser decides what it shows.
+"""Serves the web console. Every path that is not a static file gets the same HTML page, and scripts in the browser decide what to show.
 
-Paths contain names of services and keys. So they are never cleaned, decoded or redirected, and nothing of them is in the page.
+Paths contain names of services and keys. They are therefore never normalized, decoded or redirected, and no part of them appears in the
+page.
 """
 
 from __future__ import annotations
@@ -30,14 +31,15 @@ from rostra.version import VERSION
 log = logging.getLogger("rostra.gateway.http")
 
 FIRST_RESPONSE_S: Final = 0.5
-"""How long a page waits for the response that it contains. Without it, the page shows its head and asks itself."""
+"""How long a page waits for the initial data that is embedded in it. After that, the page is sent without the data, and fetches it
+itself."""
 DEPTH_MAX: Final = 1000
-"""Slashes in a path below the console. Each one makes the relative addresses in the page longer."""
+"""Maximum slashes in a path below the console. Each one makes the relative URLs in the page longer."""
 POLICY: Final = (
     b"default-src 'none'; script-src 'self'%b; style-src 'self'%b; img-src 'self'; connect-src 'self'; base-uri 'none'; "
     b"form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 )
-"""With the hashes of the scripts and styles that are in the page itself."""
+"""The content security policy. The placeholders take the hashes of the inline scripts and styles."""
 _SAFE: Final[tuple[Header, ...]] = (
     (b"X-Frame-Options", b"DENY"),
     (b"X-Content-Type-Options", b"nosniff"),
@@ -54,14 +56,15 @@ OFF: Final = (
 
 
 Ask: TypeAlias = Callable[[str, str], Awaitable[HttpResponse | StreamedResponse | None]]
-"""Answers a path and a query as for a client without a token. None if the path is not served."""
+"""Serves a GET of a path and query as for a client without a token. Returns None if the path is not served."""
 
 
 LOAD_AGAIN: Final = Asset(MEDIA_TYPES[SCRIPT], b"location.reload();\n", b"")
 
 
 class Console:
-    """The web console of one gateway. If it is off, it says so below its path. ``web_pages`` has the rules for all pages."""
+    """The web console of one gateway. If it is disabled, its paths return a 404 that says so. ``web_pages`` has the rules for requests from
+    browsers."""
 
     def __init__(self, settings: GatewaySettings, web_pages: WebPages, ask: Ask, *, has_acl: bool) -> None:
         self._settings = settings
@@ -77,7 +80,7 @@ class Console:
     async def answer(
         self, method: str, raw_path: bytes, query: bytes, headers: Mapping[str, str]
     ) -> HttpResponse | StreamedResponse | None:
-        """The response for a path as the client wrote it. None if the path does not belong to the console."""
+        """Returns the response for an undecoded path, or None if the path does not belong to the console."""
         if raw_path == b"/":
             wants_page = self._is_on and method == "GET" and "text/html" in headers.get("accept", "")
             return _moved(self._path[1:]) if wants_page else None
@@ -98,7 +101,8 @@ class Console:
         return await self._page(below, query.decode("latin-1"), headers.get("accept-encoding", ""))
 
     async def _made_assets(self) -> Assets:
-        """Made for the first page, so that an agent without a browser never does it, and in a thread, because it takes long."""
+        """Returns the static files. They are built on first use, so that an agent without a browser never pays for them, and in a thread,
+        because that is slow."""
         async with self._assets_lock:
             if self._assets is None:
                 with first_use("the files of the web console"):
@@ -129,8 +133,8 @@ class Console:
         return StreamedResponse(headers, plain(parts()), has_end=True)
 
     async def _first_response(self, question: Question) -> bytes:
-        """The question and its response as JSON. Empty if there is no response within ``FIRST_RESPONSE_S``: then the page asks itself. The
-        agent goes on with the response meanwhile."""
+        """Returns the page's initial request and its response as JSON. Returns empty bytes if there is no response within
+        ``FIRST_RESPONSE_S``. The page then fetches the data itself, and the agent continues with the response meanwhile."""
         if not question.list:
             return b""
         asking = asyncio.create_task(self._answer_to(question), name="console: first answer")
@@ -172,13 +176,15 @@ class Console:
 
 
 def _safe(scripts: Sequence[Inline] = (), styles: Sequence[Inline] = ()) -> tuple[Header, ...]:
-    """For a page with these elements, or a file. The browser runs no script of another origin, and turns no text into markup."""
+    """Returns the security headers for a page with these inline elements, or for a file. The browser then runs no script from another
+    origin, and never interprets text as markup."""
     allowed = (b"".join(b" " + element.source for element in elements) for elements in (scripts, styles))
     return (b"Content-Security-Policy", POLICY % tuple(allowed)), *_SAFE
 
 
 def _file(assets: Assets, version: str, name: str, headers: Mapping[str, str]) -> HttpResponse:
-    """A file. During an upgrade, a page of another version may ask for a script, which would not fit. So the page is loaded again."""
+    """Serves a static file. During an upgrade, a page of another version may request a script, which would be incompatible. It gets a
+    script that reloads the page instead."""
     asset = assets.files.get(name)
     if asset is not None and version != assets.hash and name.endswith(SCRIPT):
         asset = LOAD_AGAIN
@@ -192,5 +198,5 @@ def _file(assets: Assets, version: str, name: str, headers: Mapping[str, str]) -
 
 
 def _moved(location: bytes) -> HttpResponse:
-    """A redirect to a relative address, which holds behind every proxy."""
+    """Returns a redirect to a relative URL, which works behind any proxy."""
     return HttpResponse(302, ((b"Location", location), (b"Vary", b"Accept")))

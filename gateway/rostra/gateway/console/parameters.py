@@ -1,4 +1,4 @@
-"""Reads the parameters of ``/v1/console``. An invalid one is answered 400 with its name."""
+"""Parses the query parameters of ``/v1/console``. An invalid parameter gets a 400 that names it."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ ORDERS: Final = ("", "worst", "name", "latest")
 
 
 def window(parameters: Parameters) -> console.Window:
-    """Which rows of a list are wanted."""
+    """Parses the filter, order and page of a list."""
     return console.Window(
         query=parameters.get("q"),
         state=STATES[_word(parameters, "state", STATES)],
@@ -48,12 +48,12 @@ def window(parameters: Parameters) -> console.Window:
 
 
 def limit(parameters: Parameters, most: int = MAX_ROWS) -> int:
-    """The largest number of rows; 0: the default of the list."""
+    """Returns the maximum number of rows, or 0 for the list's default."""
     return number(parameters, "limit", most, least=1)
 
 
 def number(parameters: Parameters, name: str, most: int, *, least: int = 0) -> int:
-    """A whole number; 0 if the parameter is missing."""
+    """Parses a whole number. Returns 0 if the parameter is missing."""
     text = parameters.get(name)
     if not text:
         return 0
@@ -63,7 +63,7 @@ def number(parameters: Parameters, name: str, most: int, *, least: int = 0) -> i
 
 
 def duration_ms(parameters: Parameters, name: str) -> int:
-    """A duration in milliseconds; 0 if the parameter is missing."""
+    """Parses a duration to milliseconds. Returns 0 if the parameter is missing."""
     text = parameters.get(name)
     if not text:
         return 0
@@ -77,7 +77,7 @@ def duration_ms(parameters: Parameters, name: str) -> int:
 
 
 def changes(parameters: Parameters) -> console.ListChangesRequest:
-    """Which changes are wanted. ``last`` counts back from now."""
+    """Parses the request for the list of changes. ``last`` counts back from now."""
     since_ms, last_ms = number(parameters, "since", MAX_MS), duration_ms(parameters, "last")
     if since_ms and last_ms:
         raise HttpError(400, "Bad request: only one of the parameters since and last can be given")
@@ -94,7 +94,7 @@ def changes(parameters: Parameters) -> console.ListChangesRequest:
 
 
 def history(parameters: Parameters) -> console.GetServiceHistoryRequest:
-    """Whose history is wanted, and how far back."""
+    """Parses the request for the history of a service or an instance."""
     last_ms = duration_ms(parameters, "last")
     if last_ms > LONGEST_HISTORY_MS:
         raise invalid("last", parameters.get("last"), "at most 24h")
@@ -106,12 +106,12 @@ def history(parameters: Parameters) -> console.GetServiceHistoryRequest:
 
 
 def locks(parameters: Parameters) -> console.ListLocksRequest:
-    """Which locks are wanted. ``after`` is the ``next`` of a response."""
+    """Parses the request for the list of locks. ``after`` is the ``next`` value of the previous response."""
     return console.ListLocksRequest(query=parameters.get("q"), after=unquote_to_bytes(parameters.get("after")), limit=limit(parameters))
 
 
 def required(parameters: Parameters, name: str) -> str:
-    """The text of a parameter that must be there."""
+    """Returns the value of a required parameter."""
     text = parameters.get(name)
     if not text:
         raise HttpError(400, f"Bad request: the parameter {name} is missing")
@@ -119,7 +119,7 @@ def required(parameters: Parameters, name: str) -> str:
 
 
 def invalid(name: str, text: str, wanted: str) -> HttpError:
-    """The error for a parameter with an invalid value."""
+    """Returns the error for a parameter with an invalid value."""
     return HttpError(400, f'Bad request: the parameter {name} is "{text[:64]}", not {wanted}')
 
 

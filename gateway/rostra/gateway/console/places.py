@@ -1,4 +1,5 @@
-"""``/v1/console/coordinates``: where all nodes are, for the map. Short numbers, because there may be 10,000 nodes."""
+"""``/v1/console/coordinates``: the network coordinates of all nodes, for the console's map. The numbers are rounded to keep the response
+small, because there may be 10,000 nodes."""
 
 from __future__ import annotations
 
@@ -27,12 +28,12 @@ from rostra.gateway.http.response import HttpResponse
 from rostra.views.reader import Reader
 
 ZONE_KEYS: Final = ("zone", "availability_zone", "region")
-"""Metadata that names the place of a node; the first that a node has counts."""
+"""The metadata keys that can name a node's zone. The first one that a node has is used."""
 _STATES: Final = {MemberStatus.ALIVE: "passing", MemberStatus.FAILED: "critical"}
 
 
 class PlaceRecord(Struct):
-    """A node and where it is."""
+    """A node with its zone and its network coordinate."""
 
     name: str
     state: str
@@ -43,14 +44,14 @@ class PlaceRecord(Struct):
 
 
 class Places(Subject):
-    """The one endpoint."""
+    """The endpoint for the map."""
 
     def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
         super().__init__(context)
         self._nodes = nodes
 
     async def coordinates(self, request: Request) -> HttpResponse:
-        """The nodes that have a coordinate and that the token may see, in order of name."""
+        """Lists the nodes that have a coordinate and that the token may see, in order of name."""
         datacenter, caller = self._other(request), request.permissions.caller
         coordinates, states, reader = await (self._elsewhere(datacenter) if datacenter else self._here())
         nodes = (await reader.read(request.permissions.see((NODES,)), Consistency.STALE)).views[0].values()
@@ -70,7 +71,7 @@ class Places(Subject):
         return await self._nodes(), states, self._backends.reader
 
     async def _elsewhere(self, datacenter: str) -> tuple[Mapping[str, Coordinate], Mapping[str, str], Reader]:
-        """Gossip of another datacenter does not come here, so the states are unknown."""
+        """Reads another datacenter. Its gossip does not reach this agent, so the states of its nodes are unknown."""
         try:
             return await self._backends.datacenters.coordinates(datacenter), {}, self._backends.datacenters.reach(datacenter)
         except NoPath as error:
@@ -82,6 +83,6 @@ def _zone(meta: Mapping[str, str]) -> str:
 
 
 def _row(name: str, coordinate: Coordinate, state: str, zone: str) -> bytes:
-    """Times are in milliseconds, to a tenth."""
+    """Encodes one node. Coordinates are in milliseconds, rounded to a tenth."""
     vector = [round(value * 1000, 1) for value in coordinate.vector]
     return encode_json(PlaceRecord(name, state, zone, vector, round(coordinate.height * 1000, 1), round(coordinate.adjustment * 1000, 1)))

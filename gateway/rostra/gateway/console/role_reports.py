@@ -28,7 +28,8 @@ class _Key(NamedTuple):
 
 
 class RoleReports:
-    """Only requests start queries, so there is no traffic while no page is open. ``fetch`` takes a server's name and address."""
+    """A short-lived cache of the roles that each server reports. Queries start only on request, so there is no traffic while no page is
+    open. ``fetch`` takes a server's name and address."""
 
     def __init__(self, fetch: Callable[[str, str], Awaitable[Sequence[RoleProcess]]]) -> None:
         self._fetch = fetch

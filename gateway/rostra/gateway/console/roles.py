@@ -1,8 +1,8 @@
-"""The roles of each server, as far as other nodes can know them: for the picture of the cluster. Pure.
+"""Determines the state of each server's roles, as far as other nodes can know it, for the console's cluster diagram. Does no I/O.
 
-The sources, best first: the server's own report, its gossip tag ``roles``, and inference. For the last, gossip tells whether a server is
-alive, and its tag ``down`` which roles it has lost. A server that the leader calls healthy runs consensus, and a catalog unless it has lost
-that.
+The sources, best first, are the server's own report, its gossip tag ``roles``, and inference. For inference, gossip shows whether a server
+is alive, and its tag ``down`` lists the roles that it has lost. A server that the leader considers healthy runs consensus, and also a
+catalog unless that is listed as down.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ Report: TypeAlias = Sequence[RoleProcess] | NoReport
 
 
 def with_roles(servers: Sequence[Fields], members: Sequence[Member], reports: Mapping[str, Report] | None = None) -> list[Fields]:
-    """The rows of ``cluster``, each with ``roles`` and ``roles_reason``."""
+    """Returns the server rows of ``/v1/console/cluster``, each extended by ``roles`` and ``roles_reason``."""
     names = {server["name"] for server in servers}
     by_name = {member.name: member for member in members if member.name in names}
     reports = reports or {}
@@ -83,12 +83,12 @@ def _row(server: Fields, member: Member | None, report: Report) -> Fields:
 
 
 def _is_complete(processes: Sequence[RoleProcess]) -> bool:
-    """Only the gossip process knows all processes of its node."""
+    """Whether these are all processes of a node. Only its gossip process knows them all."""
     return any(each.role == "gossip" and each.state.is_up for each in processes)
 
 
 def _inferred(server: Fields, member: Member | None) -> Fields:
-    """A host is given only for a server that has several."""
+    """Infers the state of each role from gossip and autopilot. Hosts are given only for a server that runs on several."""
     states = dict.fromkeys(NODE_ROLES, ProcessState.UNKNOWN)
     hosts: dict[str, str] = {}
     if server["healthy"]:
@@ -98,7 +98,7 @@ def _inferred(server: Fields, member: Member | None) -> Fields:
         hosts = {role: host_in(member, tag) for role, tag in _HOST_TAGS.items() if tag in member.tags}
         if hosts:
             hosts["gossip"] = member.address
-        if member.status is MemberStatus.ALIVE:  # the tags of any other are old
+        if member.status is MemberStatus.ALIVE:  # the tags of a member that is not alive are outdated
             if not member.tags.get("build", "").startswith(_MAY_LACK_TAG):
                 states["catalog"] = states["consensus"]
             states |= {role: ProcessState.DOWN for role in down_roles(member.tags) if role in states}

@@ -1,10 +1,10 @@
 """The HTML page of the web console. It is nearly empty: the modules in ``static`` fill it.
 
-It contains all that the browser needs to show it: the stylesheet, the scripts and the first response. So nothing of it can be lost or come
-late, and the browser compiles the scripts while the agent still looks for the response. Scripts of modules run when the page is complete.
+The stylesheet, the scripts and the initial data are all inlined. So none of them can fail to load or arrive late, and the browser compiles
+the scripts while the agent is still fetching the data. Module scripts run when the page is complete.
 
-All addresses in it are relative, because only the browser knows the prefix that a proxy adds to the path. ``base`` leads to the directory
-of the console, and ``api`` to the directory that contains ``v1/``.
+All URLs in the page are relative, because only the browser knows the path prefix that a proxy adds. ``base`` is the relative URL of the
+console, and ``api`` that of the directory that contains ``v1/``.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ HEAD: Final = Event(b"""<!doctype html>
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <title>rostra</title>
 """)
-"""Then come the stylesheet and the scripts."""
+"""The start of the page. The stylesheet and the scripts follow it."""
 _BODY: Final = """<link rel="icon" href="{assets}icon.png">
 </head>
 <body>
@@ -36,7 +36,8 @@ _BODY: Final = """<link rel="icon" href="{assets}icon.png">
 
 
 def body(base: str, api: str, version: str, settings: Mapping[str, Any], first: bytes = b"") -> Event:
-    """The rest of the page. ``version`` is the hash of the assets. ``first`` is the JSON of the first response, if it is known already."""
+    """Returns the rest of the page. ``version`` is the hash of the assets. ``first`` is the JSON of the initial data, if it is
+    available."""
     assets = f"{base}assets/{version}/"
     text = _BODY.format(
         assets=assets,
@@ -48,5 +49,5 @@ def body(base: str, api: str, version: str, settings: Mapping[str, Any], first: 
 
 
 def _in_html(document: bytes) -> str:
-    """JSON that cannot end its element. ``<`` is only in strings, where it may be escaped."""
+    """Escapes JSON so that it cannot close its script element. ``<`` occurs only in strings, where it may be escaped."""
     return document.decode().replace("<", "\\u003c")

@@ -1,4 +1,5 @@
-"""The lists of the console that need more than the servers' catalog: ``now``, ``cluster`` and ``coordinates``."""
+"""The console lists ``now`` (current problems) and ``cluster`` (the servers). Unlike those in ``lists``, they combine the catalog's data
+with that of the leader's autopilot, gossip and other datacenters."""
 
 from __future__ import annotations
 
@@ -27,11 +28,11 @@ from rostra.gateway.console.roles import NoReport, Report, split_processes, with
 from rostra.gateway.http.request import Request
 
 RESPONSE_S: Final = 2.0
-"""How long the leader and gossip are waited for. Then what they know is shown as unknown."""
+"""How long to wait for the leader and for gossip. After that, their information is shown as unknown."""
 
 
 class Situation(Subject):
-    """``now`` and ``cluster`` are lists, as in ``Lists``."""
+    """Produces the lists ``now`` and ``cluster``. These two methods have the same signature as those of ``Lists``."""
 
     def __init__(self, context: Context, lists: Lists) -> None:
         super().__init__(context)
@@ -40,7 +41,8 @@ class Situation(Subject):
         self._role_reports = None if fetch is None else RoleReports(fetch)
 
     async def now(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
-        """What is wrong, and the cluster in a line. ``certificates`` is None if gossip does not tell, as for another datacenter."""
+        """Returns the current problems and a summary of the cluster. ``certificates`` is None if gossip is unavailable, as for another
+        datacenter."""
         overview = await self._lists.overview(request, options)
         names = [self._settings.datacenter]
         with contextlib.suppress(RostraError):
@@ -58,9 +60,9 @@ class Situation(Subject):
         }
 
     async def cluster(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
-        """The servers and the number of members. The servers are listed only with ``operator:read``."""
+        """Returns the servers and the number of members. The servers are listed only with ``operator:read``."""
         if options.wait_index:
-            await asyncio.sleep(options.wait_s)  # nothing tells when it changes
+            await asyncio.sleep(options.wait_s)  # there is no notification of changes, so this polls
         members = await self.members(request)
         cluster = await self.cluster_of(request, members)
         reports = await self._roles_of(request, cluster["servers"])
@@ -73,7 +75,7 @@ class Situation(Subject):
         return {} if self._role_reports is None else await self._role_reports.latest(addresses)
 
     async def server_processes(self, request: Request, members: Sequence[Member]) -> list[Fields]:
-        """The processes of the other live servers that run as separate services. It needs ``operator:read``."""
+        """Returns the processes of the other live servers that run as separate services. It needs ``operator:read``."""
         if self._role_reports is None or hidden_from(request, operator=""):
             return []
         servers = [each for each in self._here(request, members)[1] if each.status is MemberStatus.ALIVE]
@@ -81,7 +83,8 @@ class Situation(Subject):
         return split_processes(await self._role_reports.latest(addresses, refresh_s=RESPONSE_S))
 
     async def cluster_of(self, request: Request, members: Sequence[Member] | None, *, names_missing: bool = False) -> Fields:
-        """``cluster``, for a result of ``members``. ``names_missing``: without a leader, any caller learns which voters are missing."""
+        """Returns the ``cluster`` list without roles. ``members`` is the result of the method of that name. With ``names_missing``, any
+        caller learns which voters are missing while there is no leader."""
         datacenter, hidden = self._lists.elsewhere(request), hidden_from(request, node="", operator="")
         is_link = bool(datacenter) and self._backends.datacenters.is_link(datacenter)
         may_see = "operator" not in hidden and not is_link
@@ -106,7 +109,7 @@ class Situation(Subject):
         }
 
     async def _ask_leader(self, datacenter: str) -> AutopilotState | None:
-        """What autopilot knows; None if there is no leader, or if it does not answer."""
+        """Returns autopilot's state from the leader, or None if there is no leader or it does not respond."""
         if not datacenter and not self._backends.reader.contact.known_leader:
             return None
         try:
@@ -122,7 +125,8 @@ class Situation(Subject):
         return None if ask is None or are_on_etcd(servers) else await ask(servers)
 
     async def members(self, request: Request) -> Sequence[Member] | None:
-        """The members of the datacenter; None if it is another one, or if gossip does not answer."""
+        """Returns this datacenter's gossip members. Returns None if the request is for another datacenter, or if gossip does not
+        respond."""
         if self._lists.elsewhere(request):
             return None
         try:
@@ -132,13 +136,14 @@ class Situation(Subject):
             return None
 
     def _here(self, request: Request, members: Sequence[Member]) -> tuple[Fields, Sequence[Member], bool]:
-        """Counts of the members that the token may see, the servers, and whether one of them leads."""
+        """Returns the counts of the members that the token may see, the servers, and whether a leader is known."""
         own = next((member.tags.get(CLUSTER_TAG, "") for member in members if member.name == self._settings.node_name), "")
         servers = [member for member in members if is_server(member.tags, self._settings.datacenter) and may_belong_to(member.tags, own)]
         return member_counts(visible(members, request)), servers, self._backends.reader.contact.known_leader
 
     async def _elsewhere(self, request: Request, datacenter: str) -> tuple[Fields, Sequence[Member], bool]:
-        """The same for another datacenter, whose gossip does not come here: its catalog knows which nodes failed."""
+        """Returns the same as ``_here`` for another datacenter. Its gossip does not reach this agent, so the counts come from its
+        catalog."""
         overview = await self._lists.overview(request)
         nodes = overview["nodes"]
         counts = {"alive": nodes["passing"] + nodes["warning"] + nodes["maintenance"], "failed": nodes["critical"], "left": 0}
@@ -151,7 +156,7 @@ class Situation(Subject):
 
 
 def visible(members: Sequence[Member], request: Request) -> Sequence[Member]:
-    """The members whose nodes the token may read."""
+    """Returns the members whose nodes the token may read."""
     caller = request.permissions.caller
     if caller.allows_all(Resource.NODE, Level.READ, ""):
         return members

@@ -1,4 +1,5 @@
-"""The verdicts about servers whose processes have hosts or directories of their own. Pure."""
+"""Produces the verdicts of ``rostra status`` about *split servers*, whose roles run as processes with their own hosts or directories. A
+verdict is a state with a description and advice. Does no I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from rostra.gateway.console.verdicts import State, Verdict, merged, of_disk, una
 
 
 def of_older_agents(members: Sequence[Member], datacenter: str) -> Verdict | None:
-    """Names the agents that look for a split server at the wrong address. None if there are none."""
+    """Returns a warning that names the agents that are too old to find a split server's addresses, or None if there are none."""
     agents = [each for each in members if each.status is MemberStatus.ALIVE and is_rostra_agent(each.tags, datacenter)]
     split = [each.name for each in agents if is_server(each.tags, datacenter) and each.tags.keys() & {SERVER_HOST_TAG, ADMISSION_HOST_TAG}]
     older = [each.name for each in agents if not reads_host_tags(each.tags)]
@@ -25,7 +26,8 @@ def of_older_agents(members: Sequence[Member], datacenter: str) -> Verdict | Non
 
 
 def of_disks(of_local: Mapping[str, Any] | None, processes: Sequence[NodeProcess]) -> Verdict:
-    """Judges the disk of the log, and that of ``/v1/agent/host``: the disk of the role local, or else of the gateway."""
+    """Returns the verdict on the disk of the log and on ``of_local``. The latter comes from ``/v1/agent/host``, and is the disk of the
+    local role, or else of the gateway."""
     consensus = next((each for each in processes if "consensus" in each.roles), None)
     if consensus is None or (disk := consensus.disk) is None:
         return of_disk(of_local)

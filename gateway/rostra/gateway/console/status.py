@@ -1,4 +1,8 @@
-"""``/v1/console/status``: asks for the facts of each verdict, all at once. What fails or takes too long is unknown; the rest is shown."""
+"""``/v1/console/status``: collects the facts for each verdict of ``rostra status``, concurrently.
+
+A *verdict* is the result for one subject, such as servers or backups: a state, a description and advice. If a query fails or times out, its
+verdict is unknown, and the others are still returned.
+"""
 
 from __future__ import annotations
 
@@ -39,14 +43,14 @@ from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 
 VERDICT_S: Final = 2 * RESPONSE_S + 1
-"""For one verdict. That of the servers waits for gossip, and then for the leader."""
+"""The timeout for one verdict. The verdict on the servers waits for gossip, and then for the leader."""
 _JUDGED: Final = ("troubles", "disk")
 """The fields of a process that only the verdicts show."""
 AGENT_READ: Final = "agent:read on this node"
 
 
 class Status(Subject):
-    """The verdicts about this node and its servers."""
+    """Collects the verdicts about this node and its servers."""
 
     def __init__(self, context: Context, situation: Situation) -> None:
         super().__init__(context)
@@ -101,7 +105,8 @@ class Status(Subject):
         }
 
     async def _replicas(self, request: Request) -> list[Fields] | None:
-        """The replicas of a secure cluster, the latest report first. None without acl:read, and if no leader tells them in time."""
+        """Returns the DNS and gateway replicas of a secure cluster, most recently reporting first. Returns None without acl:read, or if no
+        leader responds in time."""
         may_ask = request.permissions is not UNCHECKED and request.permissions.caller.allows(Resource.ACL, Level.READ)
         if self._backends.acl is None or not (self._settings.is_secure_cluster and may_ask and self._backends.reader.contact.known_leader):
             return None
@@ -116,7 +121,7 @@ class Status(Subject):
         ]
 
     async def _is_gossip_encrypted(self, hidden: Sequence[str]) -> bool | None:
-        """None if the token may not know, or if gossip does not answer."""
+        """Whether gossip is encrypted. Returns None if the token may not know, or if gossip does not respond."""
         if "agent" in hidden:
             return None
         try:
@@ -127,7 +132,7 @@ class Status(Subject):
         return None if pool is None else pool.encrypted
 
     async def _of_servers(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
-        # No token can be checked after a restart without a quorum, and a valid one must not show less than a made-up one.
+        # After a restart without a quorum no token can be checked, and a valid token must not see less than a made-up one.
         cluster = await self._situation.cluster_of(request, await members, names_missing=True)
         has_consensus = any("consensus" in each.roles and "gossip" not in each.roles for each in self._backends.processes())
         return verdicts.of_servers(
@@ -135,8 +140,8 @@ class Status(Subject):
         )
 
     async def _of_runners(self, request: Request, connected: list[ConnectedReplica]) -> dict[str, Verdict | None]:
-        """The verdicts about nodes without an agent, by subject. Most clusters have none. Another verdict reports a server outage.
-        Adds the replicas that the leader knows to ``connected``."""
+        """Returns the verdicts about nodes without an agent, by subject. Most clusters have none. A server outage is left to another
+        verdict. As a side effect, adds the replicas that the leader knows to ``connected``."""
         if request.permissions is UNCHECKED or not self._backends.reader.contact.known_leader:
             return {}
         try:
@@ -214,7 +219,7 @@ class Status(Subject):
         return of_backups(servers, time.time(), present)
 
     async def _recovery_mark(self) -> RecoveryMark | None:
-        """None if no server tells it in time."""
+        """Returns the mark that identifies the current members and secrets, or None if no server responds in time."""
         try:
             async with asyncio.timeout(RESPONSE_S):
                 return await self._backends.secrets.recovery_mark()
@@ -233,14 +238,14 @@ async def _in_time(judge: Awaitable[Verdict]) -> Verdict:
 
 
 async def _own_token(callers: Callers, secret: str) -> OwnToken:
-    """Raises ``RostraError`` if no server tells what the token permits."""
+    """Looks up the permissions of one of the agent's own tokens. Raises ``RostraError`` if no server can report them."""
     try:
         permissions = await callers.permissions(secret)
     except PermissionDenied as error:
         if not isinstance(error, UnknownToken):
             raise
         return OwnToken(bool(secret), None)
-    if permissions is EVERYBODY:  # by down_policy
+    if permissions is EVERYBODY:  # granted by down_policy, not by a server
         raise Unavailable(UNREACHABLE)
     return OwnToken(bool(secret), permissions.caller.permissions)
 

@@ -1,4 +1,8 @@
-"""The verdicts about troubles: those of this node's processes, and those that the other nodes report by gossip. Pure."""
+"""Produces the verdicts of ``rostra status`` about *troubles*: persistent problems that a role reports about itself. Does no I/O.
+
+The troubles of this node come from its processes, and those of other nodes from their gossip tags. Each kind of trouble belongs to a
+subject, such as network or clock. Each subject gets one verdict: a state with a description and advice.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +31,8 @@ _GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
 
 
 class Sight(Struct, frozen=True):
-    """What is known at the node ``node``. ``members`` are those that the token may see; ``may_see`` says it for any name. ``lack`` is the
-    verdict if no trouble is found but not everything could be seen."""
+    """What is known at the node ``node``. ``members`` are those that the token may see, and ``may_see`` checks that for any node name. If
+    some information was unavailable, ``lack`` is the verdict for the subjects in which no trouble is found."""
 
     node: str
     processes: Sequence[NodeProcess]
@@ -38,7 +42,8 @@ class Sight(Struct, frozen=True):
 
 
 def of_troubles(sight: Sight) -> dict[str, Verdict]:
-    """One verdict for each subject. A trouble of another node is at most a warning: it is critical in the status of that node."""
+    """Returns one verdict for each subject. A trouble of another node is at most a warning here; it is critical only in that node's own
+    status."""
     living = [each for each in sight.members if each.status is MemberStatus.ALIVE]
     own = sorted({each for process in sight.processes for each in process.troubles})
     has_own = bool(sight.processes)  # if so, this node's tag says nothing new, and is a second behind
@@ -54,20 +59,20 @@ def of_troubles(sight: Sight) -> dict[str, Verdict]:
 
 
 def of_refusal(processes: Sequence[NodeProcess]) -> Verdict | None:
-    """The verdict ``identity`` for a caller without permissions, if the servers refuse this node. No token can be checked at such a node,
-    so everybody is told; but only the fixed words of the kind, without names and paths."""
+    """Returns the ``identity`` verdict for a caller without permissions, if the servers reject this node. No token can be checked at such a
+    node, so every caller gets this verdict. It has only the fixed text of the trouble's kind, without names and paths."""
     own = {each.kind for process in processes for each in process.troubles}
     refusals = [Verdict(State.CRITICAL, KINDS[kind].text, KINDS[kind].advice) for kind in REFUSALS if kind in own]
     return merged(*refusals) if refusals else None
 
 
 def has_lost_cluster(members: Iterable[Member]) -> bool:
-    """Whether a living one of the ``members`` reports ``LOST_CLUSTER``. Then the responses of every node lack the data."""
+    """Whether a live member reports ``LOST_CLUSTER``. If so, the responses of every node lack the cluster's data."""
     return any(each.kind == LOST_CLUSTER for member in members if member.status is MemberStatus.ALIVE for each in troubles_in(member.tags))
 
 
 def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[tuple[Trouble, str]]) -> Verdict | None:
-    """Each kind is told once, with all nodes that report it."""
+    """Returns the verdict for a subject, or None if it has no trouble. Each kind is described once, with all nodes that report it."""
     reports = [*((each, sight.node) for each in own), *others]
     kinds = {each.kind: kind for each, _ in reports if (kind := KINDS.get(each.kind, NEWER)).subject == subject}
     if not kinds:
@@ -88,6 +93,6 @@ def _is_visible(sight: Sight, trouble: Trouble) -> bool:
 
 
 def some_names(nodes: Iterable[str]) -> str:
-    """The first names, and the number of the others."""
+    """Joins the first few names, followed by the number of the others."""
     names = sorted(set(nodes))
     return ", ".join(names[:MOST_NAMES]) + (f" and {len(names) - MOST_NAMES:,} more" if len(names) > MOST_NAMES else "")

@@ -1,4 +1,8 @@
-"""Judges facts: whether something is well, and if not, what to do. ``rostra status`` and the console show these words unchanged. Pure."""
+"""Turns facts about a node and its cluster into *verdicts*. Does no I/O.
+
+A verdict is the result for one subject: a state, a description, and advice on what to do. ``rostra status`` and the console show these
+texts unchanged.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +23,14 @@ from rostra.gateway.console.messages import Fields
 MB: Final = 1_000_000
 DISK_LEAST_BYTES: Final = 100 * MB
 DISK_SMALL_BYTES: Final = 300 * MB
-"""What a server needs at least, and what it uses without any data (docs/guides/operate/requirements.md#hardware-recommendations)."""
+"""The minimum free space that a server needs, and the space that it uses without any data
+(docs/guides/operate/requirements.md#hardware-recommendations)."""
 DISK_LOW_SHARE: Final = 0.1
 DISK_PLENTY_BYTES: Final = 3000 * MB
-"""With this much room, a low share is no problem."""
+"""With this much free space, a low free share is no problem."""
 INODES_LEAST: Final = 100
 MOST_NAMES: Final = 3
-"""Of nodes in one verdict."""
+"""Maximum number of nodes named in one verdict."""
 FORBIDDEN: Final = "The token may not see this."
 ON_ETCD: Final = "The log is on etcd."
 CHECK_ETCD: Final = (
@@ -40,7 +45,7 @@ SET_MIN_QUORUM: Final = "rostra operator autopilot set-config -min-quorum"
 
 
 class State(enum.StrEnum):
-    """The best first."""
+    """The state of a verdict, from best to worst."""
 
     PASSING = "passing"
     UNKNOWN = "unknown"
@@ -49,7 +54,8 @@ class State(enum.StrEnum):
 
 
 class Verdict(Struct, frozen=True):
-    """``text`` says how it is, and ``advice`` what to do; both in whole sentences. Only a passing verdict has no advice."""
+    """The result for one subject. ``text`` describes the situation, and ``advice`` says what to do, both in whole sentences. Only a passing
+    verdict has no advice."""
 
     state: State
     text: str
@@ -61,7 +67,7 @@ def worst(states: Iterable[State]) -> State:
 
 
 def merged(first: Verdict, *others: Verdict) -> Verdict:
-    """One verdict for several about the same subject. Good news is dropped beside bad news."""
+    """Combines several verdicts about the same subject. Passing ones are dropped if any other is not passing."""
     problems = [each for each in (first, *others) if each.state is not State.PASSING]
     if not problems:
         return first
@@ -74,7 +80,7 @@ def forbidden(right: str) -> Verdict:
 
 
 def with_unchecked_token(verdict: Verdict) -> Verdict:
-    """The verdict for a caller who has no permissions only because no server could check the token."""
+    """Rewords a ``forbidden`` verdict for a caller that lacks permissions only because no server could check its token."""
     return unanswered("no server has checked the token") if verdict.text == FORBIDDEN else verdict
 
 
@@ -83,7 +89,8 @@ def unanswered(reason: str) -> Verdict:
 
 
 def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_consensus: bool = False) -> Verdict:
-    """``cluster`` is a result of the module ``cluster``. ``unreached`` says why this node reaches no server; empty: it reaches one."""
+    """Returns the verdict on the servers. ``cluster`` is a description from the module ``cluster``. ``unreached`` says why this node cannot
+    reach a server, and is empty if it can."""
     state = State(cluster["state"])
     text = " ".join([cluster["text"], *(f"{_with_role(reason)}." for reason in cluster["reasons"])])
     if "election" in cluster:
@@ -127,7 +134,7 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
 
 
 def _to_elect(cluster: Fields) -> str:
-    """The advice for a result of ``by_consensus``."""
+    """Returns the advice for a cluster without a leader, as described by ``by_consensus``."""
     missing, absent = cluster["election"]["missing"], cluster["needed"] - cluster["voters"]
     if not cluster["election"]["has_cluster"]:
         if absent > 0:
@@ -151,7 +158,8 @@ def _to_elect(cluster: Fields) -> str:
 
 
 def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdict:
-    """Puts the likeliest fix first in the verdict about the servers: starting what this node needs to reach them, or to be one."""
+    """Prepends the likeliest fix to the verdict on the servers: restarting a process that this node needs to reach the servers, or to be
+    one."""
     missing = {"gossip", "consensus", "catalog"} - _served(processes)
     names = [each.name for each in _gone(processes) if missing.intersection(each.roles)]
     if not names or servers.state is State.PASSING or servers.text == FORBIDDEN:
@@ -166,7 +174,8 @@ def _with_role(reason: str) -> str:
 
 
 def of_first_sync(processes: Sequence[NodeProcess], *, is_caught_up: bool) -> Verdict | None:
-    """The verdict ``sync`` before the first one; otherwise None. A lag becomes a trouble only after a while, so it is no evidence."""
+    """Returns the ``sync`` verdict if this node has never synced with a cluster, and otherwise None. A lag is reported as a problem only
+    after a while, so the absence of one proves nothing."""
     waiting = (each.reason.partition(": ")[2].split(", ") for each in processes if each.state is ProcessState.WAITING)
     if is_caught_up and not any("local" in parts for parts in waiting):
         return None
@@ -174,7 +183,7 @@ def of_first_sync(processes: Sequence[NodeProcess], *, is_caught_up: bool) -> Ve
 
 
 def of_services(processes: Sequence[NodeProcess]) -> Verdict:
-    """For the processes of this node."""
+    """Returns the verdict on the processes of this node."""
     if not processes:
         return unanswered("the process list is not available yet")
     served = _served(processes)
@@ -217,7 +226,8 @@ _RENEWS: Final = "Cluster-issued certificates are renewed automatically. The nod
 
 
 def of_certificates(found: Fields, *, sees_all: bool) -> Verdict:
-    """``found`` is a result of the module ``certificates``. ``sees_all``: the token may read all nodes."""
+    """Returns the verdict on expiring certificates. ``found`` comes from the module ``certificates``, and ``sees_all`` is whether the token
+    may read all nodes."""
     if rows := found["rows"][:MOST_NAMES]:
         texts = [f"{row['node']}: the certificate for {row['use']} {_ending(row)}." for row in rows]
         if more := found["count"] - len(rows):
@@ -238,7 +248,8 @@ def _ending(row: Fields) -> str:
 
 
 class OwnToken(Struct, frozen=True):
-    """A token that the agent acts for. If it is not set, ``permissions`` are those of the anonymous token; None: it does not exist."""
+    """One of the agent's own tokens. If it is not set, ``permissions`` are those of the anonymous token. They are None if the token does
+    not exist."""
 
     is_set: bool
     permissions: Permissions | None
@@ -258,8 +269,8 @@ ACCESS_WITHOUT_BLOCK: Final = Verdict(
 
 
 def of_access(node: str, datacenter: str, agent: OwnToken | None, dns: OwnToken | None, *, report_only: bool, denies: bool) -> Verdict:
-    """For a node with access control. ``dns`` is None if it has no DNS port. ``denies``: the default policy is ``deny``.
-    ``agent`` is None at a replica, which has no node to write."""
+    """Returns the verdict on the agent's own tokens, for a node with access control. ``dns`` is None if the node has no DNS port. ``agent``
+    is None at a replica, which has no node to write. ``denies`` is whether the default policy is ``deny``."""
     texts, steps = [], []
     if agent is not None and (agent.permissions is None or not agent.permissions.allows(Resource.NODE, Level.WRITE, node)):
         texts.append(f"{agent.lack('agent', 'write this node')}, so the node cannot update its own entries.")
@@ -278,7 +289,7 @@ def of_access(node: str, datacenter: str, agent: OwnToken | None, dns: OwnToken 
 
 
 def _finds_instances(permissions: Permissions | None) -> bool:
-    """To read only some names may be intended."""
+    """Whether a token may read at least some nodes and services. A restriction to some names may be intended."""
     return permissions is not None and all(permissions[each].highest().level >= Level.READ for each in (Resource.NODE, Resource.SERVICE))
 
 
@@ -288,7 +299,8 @@ def _new_token(flags: str, slot: str, *, is_replica: bool = False) -> str:
 
 
 def of_disk(disk: Mapping[str, Any] | None) -> Verdict:
-    """``disk`` is that of ``/v1/agent/host``. Its path is the data directory, or ``/`` if there is none."""
+    """Returns the verdict on free disk space. ``disk`` comes from ``/v1/agent/host``. Its path is the data directory, or ``/`` if there is
+    none."""
     if not disk:
         return Verdict(State.UNKNOWN, "The disk of the data directory cannot be read.", "Check that the directory exists.")
     path, free, total = disk["path"], disk["free"], disk["total"]

@@ -1,9 +1,9 @@
-"""``/v1/console/watch``: a list as server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html).
+"""``/v1/console/watch``: streams a console list as server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html).
 
-Streams with the same question and the same permissions share one ``Watched``. One of its readers asks the servers and waits for a change,
-and the others wait for that reader. So a question costs the same for one reader as for many, and nothing runs without readers.
+Streams with the same query and the same permissions share one ``Watched``. One of its readers sends a blocking query to the servers, and
+the others wait for that reader. So a query costs the same for one reader as for many, and nothing runs without readers.
 
-No events are queued. A reader that missed one, because its client reads slowly, gets the whole response next.
+Events are not queued. A reader that missed one, because its client reads slowly, gets the whole list next.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ log = logging.getLogger("rostra.gateway.http")
 
 MAX_STREAMS: Final = 100
 MIN_PAUSE_S: Final = 0.25
-"""Between a response of the servers and the next question, and so at least between two events."""
+"""Minimum time between a response of the servers and the next query, and therefore between two events."""
 COMMENT_S: Final = 15.0
 """Time without an event after which a comment is sent, so that proxies keep the connection."""
 PATIENCE_S: Final = 10.0
-"""How long a question waits for a change before it is asked again."""
+"""How long a query blocks for a change before it is repeated."""
 SHORT_PATIENCE_S: Final = 2.0
 """The same for lists that depend on more than the servers' log: on the dns role, or on the state of the servers themselves."""
 LOOKED_AT: Final = frozenset({"now", "instances", "cluster"})
@@ -41,12 +41,12 @@ Ask: TypeAlias = Callable[[ReadOptions], Awaitable[Fields]]
 
 
 class Watched:
-    """The present answer to one question. Each change of it has a number."""
+    """The current response to one query. Each change increments ``version``."""
 
     def __init__(self, name: str) -> None:
         self.version = 0
         self.failure: RostraError | None = None
-        """Ends all readers at once: each would otherwise find out for itself, after the hold time."""
+        """The error that fails all readers together. Otherwise each would wait for its own timeout."""
         self._key = ROW_KEYS.get(name)
         self._patience_s = SHORT_PATIENCE_S if name in LOOKED_AT else PATIENCE_S
         self._response: Fields = {}
@@ -56,7 +56,7 @@ class Watched:
         self._next_at = 0.0
 
     async def newer(self, seen: int, ask: Ask) -> None:
-        """Returns once there is a version after ``seen``. ``ask`` is used if no other reader is asking."""
+        """Returns once there is a version after ``seen``. Calls ``ask`` unless another reader is already fetching."""
         clock = asyncio.get_running_loop().time
         if self.version > seen:
             return
@@ -79,7 +79,8 @@ class Watched:
             raise
 
     def event(self, seen: int) -> Event:
-        """Leads from version ``seen`` to the present one."""
+        """Returns the event that brings a client from version ``seen`` to the current one: the last change if that is enough, or else the
+        whole list."""
         if self._change is not None and seen == self.version - 1:
             return self._change
         if self._whole is None:
@@ -103,8 +104,8 @@ class Watches:
         self._watched: WeakValueDictionary[object, Watched] = WeakValueDictionary()
 
     async def stream(self, name: str, question: object, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
-        """Returns the events of the list with this name as soon as the first response is there. Equal questions must have equal answers.
-        Raises ``Busy`` if there are too many streams."""
+        """Returns the events of the list ``name``, as soon as its first response has arrived. Streams with an equal ``question`` share
+        their responses. Raises ``Busy`` if there are too many streams."""
         self._check_limit()
         watched = self._watched.get(question)
         if watched is None or watched.failure is not None:
@@ -118,7 +119,7 @@ class Watches:
             raise Busy(f"Too many streams of the console (limit: {MAX_STREAMS})", retry_after_s=10.0)
 
     async def _events(self, watched: Watched, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
-        """Ends when the permissions of the token change, or when no server answers. The client then begins a new stream, and gets the
+        """Yields events until the token's permissions change or no server responds. The client then opens a new stream, and learns the
         reason."""
         self._check_limit()
         self._count(1)

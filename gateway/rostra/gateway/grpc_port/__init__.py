@@ -1,7 +1,7 @@
 """The gateway's gRPC port: the public methods of all services (docs/design/doors.md).
 
-``port``                builds the listener, and forwards calls to other processes; ``server_channel`` leads to any server
-``home_channel``        leads to a server's own catalog, or to its fallback
+``port``                builds the listener, and forwards calls to other processes; ``server_channel`` connects to any server
+``home_channel``        connects to a server's own catalog, or to the server that it has fallen back to
 ``home_sessions``       keeps sessions and elections during a fallback, with ``election_watchdog``
 ``near_agent``          resolves ``near = "_agent"`` in requests for lists
 ``http_rules``          applies the rules of the HTTP API, by the ``http_counterparts`` of each method

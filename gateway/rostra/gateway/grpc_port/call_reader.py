@@ -1,4 +1,8 @@
-"""Reads a topic from a hub for a gRPC call, with the permissions of its token, and waits for changes."""
+"""The base class for gRPC calls that are served from a view. It reads a topic from the hub with the permissions of the call's token, and
+waits for changes.
+
+The *hold time* is how long a request waits for a leader. ``contact`` is the server's last heartbeat, which says whether it has a leader.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from rostra.views.hub import Hub
 from rostra.views.reader import Reading
 
 CHECK_S: Final = 1.0
-"""The interval of a server's reports."""
+"""Equal to the interval of a server's heartbeats."""
 
 
 class WaitingCalls:
@@ -53,7 +57,7 @@ class WaitingCalls:
 
 
 class CallReader(ABC):
-    """Reads for the token of the current task."""
+    """Reads one topic with the token of the current task."""
 
     def __init__(self, waiting: WaitingCalls, topic: Topic, consistency: Consistency, timeout_ms: int) -> None:
         self._waiting = waiting
@@ -65,8 +69,9 @@ class CallReader(ABC):
         self._permissions = EVERYBODY
         self._topics = self._permissions.see((topic,))
         self._is_watch = False
-        """Whether the loss of the leader ends a wait. A blocking read outlasts it."""
+        """Whether losing the leader interrupts a wait. A blocking read keeps waiting instead."""
         self.is_cut_off = False
+        """Whether the last state sent to a stale watch had no leader."""
         self._interruption: asyncio.Timeout | None = None
 
     @abstractmethod
@@ -78,8 +83,8 @@ class CallReader(ABC):
             await self._hub.callers.permissions(self._secret)
 
     def check(self, *, has_leader: bool, is_cut_off: bool) -> None:
-        """Ends the wait if the call must read again. Without a leader, the silence of a watch would wrongly mean "unchanged". A stale
-        watch reports only an outage that outlasts the hold time (``is_cut_off``), and its end."""
+        """Interrupts the wait if the call must read again. Without a leader, a silent watch would wrongly suggest that nothing has changed.
+        A stale watch is interrupted only when an outage has outlasted the hold time (``is_cut_off``), and when that outage is over."""
         has_news = not has_leader
         if self._consistency is Consistency.STALE:
             has_news = has_leader if self.is_cut_off else is_cut_off
@@ -92,12 +97,12 @@ class CallReader(ABC):
         return self._token if self._hub.callers.is_on else ""
 
     def _has_same_permissions(self) -> bool:
-        if self._permissions is EVERYBODY:  # it never ends: access control was off, or the down policy has allowed the call
+        if self._permissions is EVERYBODY:  # these permissions never expire: access control was off, or the down policy allowed the call
             return not (self._hub.callers.is_on and self._hub.upstream)
         return self._permissions.is_current
 
     async def _read(self, *, subscribes: bool) -> Reading:
-        """Reads as fresh as requested, and again if the permissions have changed meanwhile."""
+        """Reads with the requested consistency, and reads again if the permissions have changed meanwhile."""
         while True:
             self._permissions = await self._hub.callers.permissions(self._secret)
             self._topics = self._permissions.see((self._topic,))

@@ -1,4 +1,8 @@
-"""Finds the address of a replica's client, as ``agentless.client_address`` says. It selects a virtual node, and grants no permission."""
+"""Finds the IP address of a client of a gateway replica, from the source that ``agentless.client_address`` names.
+
+A replica has no node of its own, so it registers services on *virtual nodes*: one for each client address, and a shared one for clients
+without a known address. The address only selects the node; it grants no permission.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +16,11 @@ from rostra.errors import BadRequest
 PEER: Final = "peer"
 _WITH_PORT: Final = re.compile(r"\[(.+)\](?::\d+)?|([\d.]+):\d+")
 _FORWARDED_FOR: Final = re.compile(r'(?:^|;) ?for="?([^;"]*)', re.IGNORECASE)
-"""In an element of the header Forwarded (RFC 7239)."""
+"""Matches the address in an element of the ``Forwarded`` header (RFC 7239)."""
 
 
 def client_address(source: str, peer: str, headers: Mapping[str, str]) -> str:
-    """Returns an IP address, or nothing for the shared node. ``headers`` has the last line of each lowercase name.
+    """Returns an IP address, or an empty string for the shared node. ``headers`` has the last line of each lowercase name.
 
     Only the last value counts, because the load balancer has added that one.
     """

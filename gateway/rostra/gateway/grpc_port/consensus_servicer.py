@@ -1,6 +1,7 @@
 """ConsensusService on the gRPC port: the leader and the servers, from the sources of ``/v1/status``.
 
-The status of the consensus role is not forwarded. Clients and replicas have no such role, and its status contains ticket digests.
+The status of the consensus role is not forwarded. Client agents and replicas have no such role, and its status contains digests of tickets,
+the secrets with which servers authenticate to each other.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ CONSENSUS_SERVICE: Final = "rostra.v1.ConsensusService"
 
 
 class PublicConsensus:
-    """``use_views`` keeps the reports of a server coming, which an idle agent receives only rarely."""
+    """Serves ``GetStatus`` and ``WatchLeadership``. ``use_views`` marks the views as in use, because an idle agent only rarely receives its
+    server's heartbeats, which name the leader."""
 
     def __init__(self, raft: RaftSource, use_views: Callable[[], None], identity: Identity, rates: Rates) -> None:
         self._raft = raft
@@ -72,13 +74,14 @@ class PublicConsensus:
             await self._wait_for_change(sent)
 
     def _admit(self) -> None:
-        """The rows of these methods have no rate limit, because it would also apply between servers."""
+        """Applies the rate limit. The shared method table (``who_may_call``) sets none for these methods, because it would also apply
+        between servers."""
         if self._rates.is_on:
             self._rates.admit(Operation.OPERATOR, of_own_client=True)
 
     async def _wait_for_change(self, sent: int) -> None:
-        """Polls, because a report also expires without an event. One stream polls for all. The lock is fair, so every waiting stream
-        passes before the next one polls."""
+        """Polls for a change of leader, because a heartbeat can also expire without an event. One stream polls for all. The lock is fair,
+        so every waiting stream passes before the next one polls."""
         if self._changes != sent:
             return
         async with self._polling:

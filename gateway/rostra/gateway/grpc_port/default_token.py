@@ -1,4 +1,4 @@
-"""The agent's default token at the gRPC port. A call without a token acts for it, but a stream does not outlive it."""
+"""Applies the agent's default token to gRPC calls that have no token. Streams that use it are closed when it changes."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ CHANGED: Final = "the default token of the agent has changed: call again"
 
 
 def with_default_token(handlers: Handlers, tokens: OwnTokens) -> Handlers:
-    """The same methods. When the default token is set, changed or removed, each stream without a token ends with ``UNAVAILABLE``. xDS is
-    left as it is: it looks up the agent's token for DNS at each read."""
+    """Wraps the methods so that they use the default token. When that token is set, changed or removed, each stream without its own token
+    is closed with ``UNAVAILABLE``. xDS is not wrapped: it looks up the agent's DNS token at each read."""
     streams: set[asyncio.Future[RostraError]] = set()
     secret = tokens.for_requests
 

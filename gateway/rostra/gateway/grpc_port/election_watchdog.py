@@ -1,4 +1,9 @@
-"""Notices the end of a leadership that the election's catalog cannot report, because it hangs (docs/design/failover.md)."""
+"""Detects that a client has lost an election while the catalog that serves its ``Elect`` stream hangs (docs/design/failover.md).
+
+An election is a lock on a key, held by a session. A hanging catalog cannot report that the session has expired or the lock is gone, so the
+client would go on acting as the leader. The watchdog probes the session, and watches the key through the server that the views have moved
+to.
+"""
 
 from __future__ import annotations
 
@@ -25,19 +30,19 @@ RENEW_SESSION: Final = "/rostra.v1.SessionService/RenewSession"
 GET_KEYS: Final = "/rostra.v1.KeyValueService/GetKeys"
 WATCH_KEYS: Final = "/rostra.v1.KeyValueService/WatchKeys"
 PROBES: Final = 3
-"""In each TTL."""
 LONGEST_SILENCE: Final = 1.5
-"""In TTLs since the last probe. That allows for the pause between two probes, a stall of one TTL, and the catalog's recovery."""
+"""The longest time since the last successful probe, in TTLs. It allows for the pause between two probes, a stall of one TTL, and the
+catalog's recovery."""
 SAFE_SHARE: Final = 0.9
-"""Of the time until the session expires. The rest is for notifying the client."""
+"""The share of the session's remaining lifetime that is considered safe. The rest is for notifying the client."""
 PAUSE_S: Final = 0.25
-"""Before a retry, and for a running catalog to report a lost lock itself."""
+"""The delay before a retry. A running catalog also gets this long to report a lost lock itself."""
 _DENIED: Final = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED)
 
 
 class ElectionWatchdog:
-    """Watches one stream to ``upstream``, whose ``first`` request the catalog has accepted. It acts only while the views use another
-    server: without one, nobody else can win."""
+    """Watches one ``Elect`` stream to ``upstream``, whose ``first`` request the catalog has accepted. It acts only while the views use
+    another server, because without a reachable server no other candidate can win. ``home`` tracks which server the views use."""
 
     def __init__(self, home: Home, upstream: Upstream, first: ElectRequest, session_id: str) -> None:
         self._home = home
@@ -59,7 +64,7 @@ class ElectionWatchdog:
             self._leads.clear()
 
     async def wait_for_loss(self) -> None:
-        """Returns shortly before the session can expire, or when a leader has lost its lock or its token and was not told."""
+        """Returns shortly before the session can expire, or when the winner has lost its lock or its token without being notified."""
         await run_until_first_ends(probes=self._keep_probing(), expiry=self._wait_for_expiry(), lock=self._wait_for_lost_lock())
 
     @property
@@ -67,7 +72,7 @@ class ElectionWatchdog:
         return self._home.in_use.upstream.address == self._upstream.address
 
     async def _keep_probing(self) -> None:
-        """The probes are renewals, because their response says when the session would expire."""
+        """Probes the catalog by renewing the session, because the response says when the session would expire."""
         clock = asyncio.get_running_loop().time
         renew: Any = self._upstream.channel.unary_unary(RENEW_SESSION)
         request = RenewSessionRequest(header=self._header, id=self._session_id).SerializeToString()
@@ -86,7 +91,8 @@ class ElectionWatchdog:
             await asyncio.sleep(max(PAUSE_S, self._safe_until - clock()))
 
     async def _wait_for_lost_lock(self) -> None:
-        """A failed check or an operator can end the session, or free the key, long before the TTL."""
+        """Returns when the lock is lost. A failed check or an operator can invalidate the session, or release the key, long before the
+        TTL."""
         while await self._leads.wait():
             connection = self._home.in_use
             try:
@@ -94,7 +100,7 @@ class ElectionWatchdog:
             except Unavailable:  # the views have moved
                 continue
             except aio.AioRpcError as error:
-                if error.code() not in _DENIED:  # a running catalog also ends the election of a revoked token
+                if error.code() not in _DENIED:  # a running catalog also stops the election of a revoked token
                     await asyncio.sleep(PAUSE_S)
                     continue
             responses = self._responses

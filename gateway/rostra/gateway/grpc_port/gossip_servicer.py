@@ -1,8 +1,9 @@
-"""GossipService on the public listener, with access control. The gossip role answers, in this process or another one; this module leaves
-out what the token of the request may not read. A stream of changes needs the right on all names: with a part of them, the client's list
-would be wrong after a change of its permissions.
+"""GossipService on the public gRPC port, with access control.
 
-The role listener offers the service without this, because the roles of the node themselves use it there.
+The gossip role, in this process or another one, serves the calls. This module omits what the request's token may not read. A stream of
+changes needs read permission on all names: with only some of them, the client's list would be wrong after its permissions change.
+
+The internal listener for roles offers the service without this filter, because the node's own roles use it there.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ Response = TypeVar("Response")
 
 
 class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
-    """``channel`` leads to the gossip role, and ``node`` is the name of this node."""
+    """Filters the gossip role's responses. ``channel`` connects to the gossip role, and ``node`` is the name of this node."""
 
     def __init__(self, channel: aio.Channel, callers: Callers, node: str) -> None:
         self._role = gossip_pb2_grpc.GossipServiceStub(channel)
@@ -45,7 +46,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
             page = await _ask(self._role.ListMembers, request, context)
             visible = [member for member in page.members if _sees(caller, member.name)]
             if visible or not page.more:
-                after = visible[-1].name if page.more else ""  # that of the role may be a hidden name
+                after = visible[-1].name if page.more else ""  # the gossip role's cursor may be a hidden name
                 return gossip_pb2.ListMembersResponse(members=visible, settled=page.settled, more=page.more, next=after, may_hide=hides)
             request = gossip_pb2.ListMembersRequest(pool=request.pool, status=request.status, paged=True, after=page.members[-1].name)
 
@@ -70,7 +71,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
             yield message
 
     async def _watch(self, method: Any, request: Any, resource: Resource) -> AsyncIterator[Any]:
-        """Passes the messages of a stream on, as long as the token may read this resource under every name."""
+        """Forwards the messages of a stream, as long as the token may read this resource under every name."""
         await self._require(resource)
         async with aclosing(messages_of(method, request)) as messages:
             async for message in messages:
@@ -78,7 +79,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
                 yield message
 
     async def _require(self, resource: Resource, name: str | None = None) -> None:
-        """Raises ``PermissionDenied`` if the token may not read the resource of this name; None: of every name."""
+        """Raises ``PermissionDenied`` if the token may not read the resource with this name, or with every name if it is None."""
         caller = await present_caller(self._callers)
         if caller is None:
             return

@@ -1,7 +1,8 @@
-"""A channel to a server's own catalog, or to another server while the views use that one (docs/design/failover.md#a-servers-own-services).
+"""A gRPC channel from a server's gateway to its *home* catalog, the one on the same server. While the views have failed over to another
+server, it connects to that one instead (docs/design/failover.md#a-servers-own-services).
 
-Unlike ``server_channel``, it has no limits of its own, and keeps its calls until the views have found another server. They then end as if
-the connection had broken, so that a ``HeldChannel`` repeats the reads.
+Unlike ``server_channel``, it has no limits of its own, and leaves its calls running until the views have found another server. The calls
+then fail as if the connection had broken, so that a ``HeldChannel`` retries the reads.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from rostra.views.failover.core import Reason
 from rostra.views.failover.home import Home
 
 _RESUMABLE: Final = (*READS, "Watch", "Write", "RegisterProgram")
-"""The names of the methods that the gateway or the client can continue at another server begin with one of these."""
+"""Name prefixes of the methods that the gateway or the client can resume at another server."""
 
 
 class HomeChannel:
@@ -78,12 +79,14 @@ class _Stream:
 
 
 def _ends_at(path: str) -> Reason | None:
-    """Returns the least reason for a move that ends a call. None: a write or a backup, which may still succeed."""
+    """Returns the least severe reason for a failover that aborts a call of this method. Returns None for a write or a backup, which is
+    never aborted because it may still succeed."""
     return Reason.BEHIND if path.rpartition("/")[2].startswith(_RESUMABLE) else None
 
 
 async def follow(connection: Connection, response: Awaitable[Any], ends_at: Reason | None) -> Any:
-    """As ``Connection.follow``, with the error of a broken connection."""
+    """Awaits a response, unless the views leave ``connection`` for ``ends_at`` or a more severe reason. In that case, raises the gRPC error
+    of a broken connection."""
     try:
         return await (response if ends_at is None else connection.follow(response, ends_at))
     except Unavailable as error:

@@ -1,4 +1,8 @@
-"""Keeps sessions and elections the same while a server's gateway uses another server (docs/design/failover.md#a-servers-own-services)."""
+"""Keeps sessions and elections working unchanged while a server's gateway has failed over from its own (*home*) catalog to another server
+(docs/design/failover.md#a-servers-own-services).
+
+New sessions still default to this server's node, and each ``Elect`` stream gets an ``ElectionWatchdog``.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ CREATE_SESSION: Final = "/rostra.v1.SessionService/CreateSession"
 ELECT: Final = "/rostra.v1.SessionService/Elect"
 
 Admit = Callable[[], AbstractAsyncContextManager[object]]
-"""Returns a context within which one stream may use the catalog of the views."""
+"""Returns a context manager that reserves capacity for one stream to the catalog that the views use."""
 
 
 class HomeSessions:
@@ -52,7 +56,7 @@ class HomeSessions:
         return self._channel.stream_stream(path)
 
     def _with_node(self, data: bytes, request_type: type[CreateSessionRequest | ElectRequest]) -> bytes:
-        """Returns the request as the configured catalog would complete it: a session without a node belongs to its server."""
+        """Returns the request as the home catalog would complete it: a session without a node belongs to its server."""
         try:
             request = request_type.FromString(data)
         except DecodeError:  # the catalog reports it
@@ -68,8 +72,8 @@ class HomeSessions:
 
 
 class _Election:
-    """A call that begins when its responses are read. It ends with a move of the views only until its first response; from then on, the
-    watchdog decides. ``complete`` returns the first request as it is sent."""
+    """An ``Elect`` call that starts when its responses are first read. A failover of the views aborts it only before its first response;
+    after that, the watchdog decides. ``complete`` fills in the defaults of the first request."""
 
     def __init__(self, home: Home, admit: Admit, complete: Callable[[bytes], bytes]) -> None:
         self._home = home
@@ -116,5 +120,5 @@ class _Election:
 async def _end_at_loss(watchdog: ElectionWatchdog, connection: Connection) -> None:
     try:
         await watchdog.wait_for_loss()
-    finally:  # a leader must not go on unwatched
+    finally:  # a winner must not continue without a watchdog
         connection.end(Reason.SILENT)

@@ -1,7 +1,9 @@
-"""The HTTP requests that do or show the same as a call at the gRPC port. ``http_rules`` judges the call by them.
+"""Maps each call at the gRPC port to its *counterparts*: the HTTP requests that do or show the same. ``http_rules`` allows a call only if
+the HTTP API would allow them.
 
-A counterpart is a method and a path. A path that ends with ``*`` stands for every path that begins like it. A call without a known
-counterpart is refused. The row of a method in ``who_may_call`` has its counterparts, unless they depend on the request.
+A counterpart is a method and a path. A path that ends with ``*`` stands for every path with that prefix. A call without a known counterpart
+is refused. Most methods have fixed counterparts, which are listed in the method table ``who_may_call``; this module adds those that depend
+on the request.
 """
 
 from __future__ import annotations
@@ -14,8 +16,8 @@ from rostra.errors import PermissionDenied
 from rostra.v1 import acl_pb2, agent_pb2, catalog_stream_pb2, command_pb2, keys_pb2, sessions_pb2
 
 Row: TypeAlias = str | Callable[[Any], Iterable[str]]
-"""Counterparts, separated by commas; or a function that finds those of a request. It is asked for each message of a stream, and raises
-``PermissionDenied`` if it knows none."""
+"""Either counterparts separated by commas, or a function that returns those of a request. The function is called for each message of a
+stream, and raises ``PermissionDenied`` if it knows none."""
 
 UNKNOWN: Final = "Permission denied: the HTTP API has no counterpart of this request"
 
@@ -158,4 +160,4 @@ COUNTERPARTS: Final[Mapping[str, Row]] = {
     **{path: row.http for path, row in ROWS.items() if row.http},
     **{f"/rostra.v1.{method}": find for method, find in _BY_REQUEST.items()},
 }
-"""By the path of a method."""
+"""The counterparts of each gRPC method, by its path."""

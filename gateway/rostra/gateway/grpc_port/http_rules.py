@@ -1,4 +1,5 @@
-"""Applies the rules of the HTTP API to a gRPC port that the configuration does not mention (docs/design/configuration.md)."""
+"""Applies the access rules of the HTTP API to the gRPC port, if the configuration does not mention that port
+(docs/design/configuration.md). Each call is checked as its *counterparts*, the equivalent HTTP requests, would be."""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ WHY: Final = "the gRPC port follows the HTTP API until ports.grpc is set"
 
 
 def with_http_rules(handlers: Handlers, settings: GrpcSettings) -> Handlers:
-    """The same methods behind the rules. If there is no rule, they cost nothing."""
+    """Wraps the methods so that they check the rules first. If there are no rules, returns them unchanged."""
     if not (settings.block_endpoints or settings.allow_write_from or settings.refuses_ipv4):
         return handlers
     rules = _Rules(settings)
@@ -53,13 +54,13 @@ class _Rules:
 
 
 def _ruled(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any, Any]:
-    """The rules decode a request by themselves, because a method that is forwarded takes bytes."""
+    """Wraps one method. The wrapper decodes requests itself, because a forwarded method takes bytes."""
     behaviour, row = behaviour_of(handler), COUNTERPARTS.get(path)
     decode = handler.request_deserializer or (lambda data: data)
     request_type = _request_type(path) if callable(row) else None
 
     def counterparts(data: bytes | None) -> Iterable[str]:
-        """``data`` is None for the beginning of a stream of requests."""
+        """Returns the counterparts of a request. ``data`` is None at the start of a request stream."""
         if row is None:
             raise PermissionDenied(f"{UNKNOWN}; {WHY}")
         if isinstance(row, str):
@@ -68,7 +69,7 @@ def _ruled(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any,
         return () if data is None else row(request_type.FromString(data))
 
     async def admitted(data: bytes | None, context: Any) -> Any:
-        """Returns the request as the method takes it."""
+        """Checks a request against the rules, and returns it in the form that the method takes."""
         try:
             await rules.check(counterparts(data), peer_address(context))
             return None if data is None else decode(data)
@@ -87,7 +88,8 @@ def _ruled(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any,
                 request = await admitted(data, context)
             except RostraError as error:
                 refusal.set_result(error)
-                await asyncio.get_running_loop().create_future()  # the method must not take this for the end of the requests
+                # block forever, so that the method does not see a normal end of the requests
+                await asyncio.get_running_loop().create_future()
             yield request
 
     async def unary(data: bytes, context: Any) -> Any:

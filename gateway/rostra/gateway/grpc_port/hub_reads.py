@@ -20,7 +20,7 @@ from rostra.views.reader import Reading
 
 
 class HubReader(CallReader):
-    """Implements ``ServiceReader`` for the token of the current task. Raises ``BadRequest`` for an invalid request."""
+    """Implements ``ServiceReader`` with the token of the current task. Raises ``BadRequest`` for an invalid request."""
 
     def __init__(self, waiting: WaitingCalls, request: InstancesRequest) -> None:
         topic, consistency = service_topic(request), consistency_from_proto(request.options.consistency)
@@ -63,7 +63,7 @@ class HubReader(CallReader):
 
     def _take_caller(self, caller: Caller) -> None:
         self._may_hide = may_hide_instances(caller, service=self._service)
-        caller.allows(Resource.SERVICE, Level.READ, self._service)  # report mode logs a missing permission
+        caller.allows(Resource.SERVICE, Level.READ, self._service)  # in report-only mode, this logs a missing permission
 
     def _state(self, reading: Reading) -> ServiceState:
         view = reading.views[0]
@@ -72,7 +72,7 @@ class HubReader(CallReader):
             known_leader=reading.contact.known_leader,
             last_contact_ms=reading.contact.last_contact_ms,
             consistency=common_pb2.Consistency.ValueType(self._consistency.value),
-            may_hide=self._may_hide or (self._permissions is EVERYBODY and view.hides),  # the down policy uses the anonymous token's view
+            may_hide=self._may_hide or (self._permissions is EVERYBODY and view.hides),  # acl.down_policy uses the anonymous token's view
         )
         return ServiceState(view, meta, self._permissions.caller)
 

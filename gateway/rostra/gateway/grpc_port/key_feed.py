@@ -1,4 +1,8 @@
-"""The changes of a view of keys, as messages of ``WatchKeys`` that all watchers of the view share."""
+"""Buffers the changes of a view of keys as encoded ``WatchKeys`` messages, which all watchers of the view share.
+
+A watcher requests the next change after its log index. If the feed no longer has that change, it fetches the missed changes from the
+catalog, once for all watchers.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +21,13 @@ from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.view import View
 
 MAX_FEED_BYTES: Final = 2 * 1024 * 1024
-"""Memory for the changes that wait for the slow watchers of one view. A server keeps as much for a topic."""
+"""Maximum bytes of changes buffered for the slow watchers of one view. A server keeps as much for a topic."""
 MAX_BYTES: Final = 64 * 1024 * 1024
-"""Memory for those of all views."""
+"""Maximum bytes of changes buffered for all views."""
 MESSAGE_BYTES: Final = 100
-"""Memory for a message without its data."""
+"""Estimated memory overhead of one message."""
 MAX_FETCHES: Final = 32
-"""Most concurrent calls for missed changes. They count against the limit of forwarded streams."""
+"""Maximum concurrent calls for missed changes. They count against the limit of forwarded streams."""
 MAX_VERDICTS: Final = 64
 
 ResumeAtCatalog = Callable[[WatchPosition], AsyncGenerator[WatchKeysResponse, None]]
@@ -90,7 +94,8 @@ class _Changes:
 
 
 class KeyFeed:
-    """Follows one view. Positions are comparable only while ``scope``, their cluster ID, and ``history`` stay the same."""
+    """The buffered changes of one view. Positions are comparable only while ``scope`` and ``history`` stay the same. ``scope`` is the
+    cluster ID in the positions, and ``history`` identifies the log that the indexes belong to."""
 
     def __init__(self, feeds: KeyFeeds, hub: Hub, subscription: TopicSubscription) -> None:
         self._feeds = feeds
@@ -124,7 +129,7 @@ class KeyFeed:
         return self._recent.after(index) or self._fetched.after(index)
 
     def position_at(self, index: int) -> WatchPosition:
-        """Returns a position of this feed. Only the newest one has a stamp."""
+        """Returns a position of this feed. Only the newest one has a stamp, which identifies its log entry."""
         place = self._subscription.place
         return WatchPosition(cluster_id=self.scope, index=index, stamp=place.stamp if place is not None and place.index == index else 0)
 

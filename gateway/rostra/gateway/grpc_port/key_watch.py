@@ -28,7 +28,8 @@ MAX_PART_KEYS: Final = 128
 
 
 class KeyWatch(CallReader):
-    """``position`` is what the client has received; None: it needs a snapshot. Raises ``BadRequest`` for an invalid request."""
+    """One watch of a key or prefix. ``position`` is what the client has received, or None if it needs a snapshot. Raises ``BadRequest`` for
+    an invalid request."""
 
     def __init__(self, waiting: WaitingCalls, feeds: KeyFeeds, request: WatchKeysRequest, resume: ResumeAtCatalog) -> None:
         topic = keys_topic(request.key) if request.with_prefix else key_topic(request.key)
@@ -43,14 +44,15 @@ class KeyWatch(CallReader):
         self._may_hide = b""
 
     def _take_caller(self, caller: Caller) -> None:
-        """The server enforces the key list policy, when the topic is subscribed."""
+        """Checks the permissions for the key. The server enforces the key list policy when the topic is subscribed."""
         if self._request.with_prefix:
             self._may_hide = WatchKeysResponse(may_hide=may_hide_keys(caller, self._request.key)).SerializeToString()
         else:
             caller.require(Resource.KEY, Level.READ, rule_name(self._request.key))
 
     async def responses(self) -> AsyncGenerator[Encoded, None]:
-        """Ends without an error if the server is older than 0.8. The catalog must then continue after ``position``."""
+        """Yields the messages of the watch. Stops without an error if the server is older than 0.8. The catalog must then continue after
+        ``position``."""
         feed: KeyFeed | None = None
         reading: Reading | None = None
         try:
@@ -75,7 +77,7 @@ class KeyWatch(CallReader):
                 self._feeds.leave(feed, self)
 
     def _report_missing_permissions(self, response: Encoded) -> None:
-        """In report mode, all tokens share one view, so the server checks none of them."""
+        """Logs missing permissions in report-only mode. In that mode, all tokens share one view, so the server checks none of them."""
         if isinstance(caller := self._permissions.caller, ReportingCaller):
             message = WatchKeysResponse.FromString(bytes(response))
             for key in (*(record.key for record in message.changed), *message.removed):

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 
 class Channels(Protocol):
-    """The channels to the other services, by name. Calls on a ``held`` one wait while the service restarts."""
+    """The channels to the other services, by role name. Calls on a ``held`` channel wait while the service restarts."""
 
     def is_here(self, role: str) -> bool: ...
     def reaches(self, role: str) -> bool: ...
@@ -60,7 +60,7 @@ class Channels(Protocol):
 
 
 class GrpcBackends(Struct, frozen=True, kw_only=True):
-    """What the port calls. ``handlers`` and ``readiness`` belong to the services in this process."""
+    """The dependencies of the gRPC port. ``handlers`` and ``readiness`` belong to the services in this process."""
 
     identity: Identity
     handlers: Handlers
@@ -147,7 +147,8 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
 
 
 def _is_ready(backends: GrpcBackends, at_home: Callable[[], bool | Awaitable[bool]]) -> bool | Awaitable[bool]:
-    """Returns the health of a service that another server can provide."""
+    """Returns the health of a service that another server can provide. After a failover to another server, the health of this server's own
+    catalog does not count."""
     return backends.servers.is_known() and backends.hub.is_wired if backends.hub.is_away else at_home()
 
 

@@ -48,13 +48,13 @@ METHODS: Final = {
 
 
 def with_refusal_log(handlers: Handlers, log: RefusalLog) -> Handlers:
-    """Returns the same methods. Those in ``METHODS`` log each call that ends with an error."""
+    """Returns the same methods. Those in ``METHODS`` log each call that fails."""
     return Handlers({path: _logging(each, METHODS[path], log) if path in METHODS else each for path, each in handlers.methods.items()})
 
 
 def _logging(handler: Any, method: _Method, log: RefusalLog) -> grpc.RpcMethodHandler[Any, Any]:
     async def unary(request: Any, context: Any) -> Any:
-        data = undecoded(request)  # the method takes the bytes out of a request that it decodes itself
+        data = undecoded(request)  # read it first: a method that decodes its own request consumes the bytes
         try:
             return await handler.unary_unary(request, context)
         except aio.AbortError:

@@ -1,6 +1,7 @@
-"""AgentService in a gateway without a node: passes services, checks and sessions to the servers.
+"""AgentService in a *replica*, a gateway without a node. It passes services, checks and sessions to the servers, which keep them on a
+*virtual node* for each client address.
 
-Nothing is forwarded to an agent: behind a balancer, the next request would reach another one.
+Nothing is forwarded to an agent, because behind a load balancer the next request would reach a different one.
 """
 
 from __future__ import annotations
@@ -120,7 +121,7 @@ class ReplicaAgent:
     async def WaitForLocalService(self, request: agent_pb2.WaitForLocalServiceRequest, context: Any) -> Any:
         with suppress(Unavailable):
             return await self._pass_on("wait_for_service", request, context, requested_wait_s(request))
-        # A call is repeated only within the hold time. If its server fails later, another one returns the present service.
+        # A call is retried only within the hold time. If its server fails later, this fetches the current service from another one.
         return await self._pass_on("wait_for_service", agent_pb2.WaitForLocalServiceRequest(known=request.known), context)
 
     async def _pass_on(self, kind: str, request: Any, context: Any, wait_s: float = 0.0) -> Any:
@@ -149,7 +150,7 @@ class ReplicaAgent:
 
 
 def with_virtual_sessions(handlers: Handlers, replica: ReplicaAgent, datacenter: str) -> Handlers:
-    """Creates sessions without a node on the client's virtual node. Other requests, including invalid ones, are still forwarded."""
+    """Creates sessions that name no node on the client's virtual node. Other requests, including invalid ones, are still forwarded."""
     handler = handlers.methods[CREATE_SESSION]
     forward = behaviour_of(handler)
 

@@ -1,8 +1,8 @@
-"""A channel to the server that provides this process's views, whichever that is. Through it, the gRPC port of a client agent forwards the
-services of the catalog (``rostra.common.listener.forward``).
+"""A gRPC channel to whichever server currently provides this process's views. The gRPC port of a client agent uses it to forward the
+catalog's services (``rostra.common.listener.forward``).
 
-A single call moves to the next server with the views. A stream ends with ``UNAVAILABLE`` if its server is lost, and the program opens it
-again.
+A unary call fails over to the next server together with the views. A stream is closed with ``UNAVAILABLE`` if its server is lost, and the
+application reopens it.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from rostra.views.streams.writes import NOT_DONE
 
 MAX_STREAMS: Final = 500
 MAX_CALLS: Final = 300
-"""Most streams and single calls at a time. They share a connection with the agent's own requests, and a server accepts 1000 on it."""
+"""Maximum concurrent streams and unary calls. They share a connection with the agent's own requests, and a server accepts 1000 on it."""
 SHORT_CALLS: Final = 200
 """The part of ``MAX_CALLS`` that blocking reads cannot take."""
 MAX_RENEWALS: Final = 100
-"""Further calls that only session renewals may use, so that a flood of writes cannot exclude them."""
+"""Further calls that only session renewals may use, so that a flood of writes cannot starve them."""
 _LOST: Final = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 
 
@@ -63,7 +63,8 @@ class ServerChannel:
             yield await self._servers.connection()
 
     async def _ask(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
-        """Only a read is sent again after it may have reached a server. A server's own errors are passed on as they are."""
+        """Forwards a unary call. Only a read is retried after it may have reached a server. A server's own errors are passed on
+        unchanged."""
 
         async def attempt(channel: aio.Channel, _hold_s: float) -> Any:
             call: Any = channel.unary_unary(path)
@@ -78,11 +79,12 @@ class ServerChannel:
         with _as_status(), self._places_for(path, request).taken():
             try:
                 return await self._servers.ask(attempt, Repeat.FREELY if is_read else Repeat.NEVER)
-            except Unavailable as error:  # programs repeat a call after this status
+            except Unavailable as error:  # applications retry a call after this status
                 raise error if is_read or isinstance(error, NOT_DONE) else UnknownOutcome(MAY_BE_DONE) from None
 
     def _places_for(self, path: str, request: bytes) -> _Places:
-        """Blocking reads last for minutes, so they must leave room for writes. Further ones count as streams."""
+        """Returns the slots that a call counts against. Blocking reads last for minutes, so they must leave room for writes; beyond that,
+        they count as streams."""
         if path in URGENT and self._calls.is_full:
             return self._renewals
         if self._calls.free <= SHORT_CALLS and forwarded_wait_s(path, request):
@@ -101,7 +103,7 @@ class _Places:
 
     @contextmanager
     def taken(self) -> Iterator[None]:
-        """Raises ``Busy`` if none is free."""
+        """Holds one slot. Raises ``Busy`` if none is free."""
         if not self.free:
             raise Busy(self._refusal)
         self.free -= 1
@@ -112,7 +114,7 @@ class _Places:
 
 
 class _Stream:
-    """A call that begins when its responses are read. Requests wait until then."""
+    """A streaming call that starts when its responses are first read. Writes wait until then."""
 
     def __init__(self, channel: ServerChannel, begin: Any) -> None:
         self._channel = channel

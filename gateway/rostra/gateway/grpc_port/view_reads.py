@@ -31,7 +31,7 @@ WATCH: Final = f"/{SERVICE}/WatchServiceInstances"
 KEY_SERVICE: Final = "rostra.v1.KeyValueService"
 WATCH_KEYS: Final = f"/{KEY_SERVICE}/WatchKeys"
 MAX_WAITING: Final = 9000
-"""Most watches and blocking reads at a time. The port accepts 10,000 calls, so writes and health checks still get through."""
+"""Maximum concurrent watches and blocking reads. The port accepts 10,000 calls, so writes and health checks still get through."""
 
 
 class DatacenterViews(Protocol):
@@ -43,7 +43,7 @@ class DatacenterViews(Protocol):
 def with_view_reads(
     handlers: Handlers, hub: Hub, datacenter: str, others: DatacenterViews | None, *, has_catalog: bool = False
 ) -> Handlers:
-    """Returns the same methods, some of which use views. The catalog still serves a call for which this process can get no view. Without
+    """Wraps the methods so that some are served from views. The catalog still serves a call for which this process can get no view. Without
     ``others``, that includes all calls for other datacenters. A catalog in this process serves all key watches: a view would only
     copy its keys."""
     reads, served = _ViewReads(handlers, hub, datacenter, others), Handlers(handlers.methods)
@@ -64,7 +64,7 @@ def with_view_reads(
     from_views = behaviour_of(served.methods[LIST])
 
     async def route(request: Any, context: Any) -> Any:
-        """Bypasses the wrapper of ``from_views`` for plain reads, which metrics and traces would count twice."""
+        """Bypasses the wrapper of ``from_views`` for reads that need no view, which metrics and traces would count twice."""
         if undecoded(request) is None and not _needs_view(request):
             return await reads.call_catalog(LIST, request, context)
         return await from_views(request, context)
@@ -79,7 +79,7 @@ class _ViewReads:
         self._hub = hub
         self._datacenter = datacenter
         self._others = others
-        self._waiting_at = lru_cache(maxsize=64)(WaitingCalls)  # each replaced link leaves a closed hub
+        self._waiting_at = lru_cache(maxsize=64)(WaitingCalls)  # bounded, because each replaced link leaves a closed hub behind
         self._schemas_of = cache(schemas_of)
         self._key_feeds = KeyFeeds()
         self._waiting = 0
@@ -121,7 +121,7 @@ class _ViewReads:
                     yield response
 
     def _has_key_topic(self, request: WatchKeysRequest) -> bool:
-        """The empty key has none, and a linked cluster shares no keys."""
+        """Whether a topic exists for the request. The empty key has none, and a linked cluster shares no keys."""
         is_link = self._others is not None and self._others.is_link(request.header.datacenter)
         return bool(request.key or request.with_prefix) and not is_link
 
@@ -138,7 +138,8 @@ class _ViewReads:
         return behaviour_of(handler)(request if handler.request_deserializer else request.SerializeToString(), context)
 
     def _hub_for(self, request: InstancesRequest | WatchKeysRequest) -> Hub | None:
-        """An old server may ignore ``after``, so it could not continue a list whose first page came from a view."""
+        """Returns the hub for the request's datacenter, or None if the catalog must serve it. That includes hubs with an old server, which
+        may ignore ``after`` and so could not continue a list whose first page came from a view."""
         name, hub = request.header.datacenter, self._hub
         if name.lower() not in ("", self._datacenter.lower()):
             if self._others is None or not self._others.knows(name):
@@ -167,7 +168,7 @@ def _resumed(request: WatchKeysRequest, after: WatchPosition | None, progress_in
 
 
 def _needs_view(request: catalog_pb2.ListServiceInstancesRequest) -> bool:
-    """Only the catalog sorts by distance."""
+    """Whether a read is blocking or stale, and not sorted by distance, which only the catalog can do."""
     return not request.near and (request.options.wait_index > 0 or request.options.consistency == common_pb2.CONSISTENCY_STALE)
 
 

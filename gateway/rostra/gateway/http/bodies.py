@@ -2,7 +2,7 @@
 
 Field names match in any case, with or without underscores. A null field counts as absent; a null in a list or map is an empty value. An
 unknown field is refused by name. Unlike in Consul, nothing may follow the JSON value. Lists and objects are counted before they are
-converted (``rostra.common.model.list_limits``). What is not Unicode is replaced in free text, and refused in all other fields.
+converted (``rostra.common.model.list_limits``). Invalid Unicode is replaced in free text, and refused elsewhere.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
     """A JSON object of a write. The class variables name fields in lower case, without underscores."""
 
     aliases: ClassVar[Mapping[str, str]] = {}
-    """Other names of fields. The proper name has precedence, unless its value is empty."""
+    """Alternative names of fields. The canonical name has precedence, unless its value is empty."""
     ignored: ClassVar[Set[str]] = frozenset()
-    """Fields that reads show and that a write cannot set."""
+    """Fields that reads return but a write cannot set. They are accepted and ignored."""
     unserved: ClassVar[Mapping[str, str]] = {}
-    """Fields of other Consul versions, each with the text of its refusal. They are accepted if empty or ``default``."""
+    """Fields of other Consul versions, each with the reason why it is rejected. They are accepted if empty or ``default``."""
     null_is_empty: ClassVar[Set[str]] = frozenset()
-    """Proper names of fields for which null is an empty value, unlike an absent field."""
+    """Canonical names of fields for which null is an empty value, unlike an absent field."""
     max_items: ClassVar[Mapping[str, int]] = {}
     """Lists with a lower limit than the usual one, if this object is the whole body."""
     free_text: ClassVar[Set[str]] = frozenset()
     """Fields that are only shown to people, so that an invalid character is no reason to refuse the write."""
     wrappers: ClassVar[Set[str]] = frozenset()
-    """Keys under which a configuration file has this object."""
+    """Keys under which a configuration file nests this object. They get a specific error."""
 
 
 T = TypeVar("T")
@@ -46,7 +46,7 @@ T = TypeVar("T")
 _CONTAINERS: Final = (dict, list)
 _HINT: Final = "Request decode failed: "
 _NAME_LENGTH: Final = 64
-"""Characters of a field's name that an error repeats."""
+"""Maximum number of characters of a field's name in an error."""
 
 
 class _BadBodyError(Exception):
@@ -54,9 +54,11 @@ class _BadBodyError(Exception):
 
 
 def decode_body(body: bytes, kind: type[T], hint: str = _HINT) -> T:
-    """Decodes ``body`` as a ``kind``, which is a ``Body`` or a list of them. Raises 400 that names the wrong field. A kind with
-    ``forbid_unknown_fields`` refuses other fields. ``hint`` begins the error text and differs between endpoints. Raises 413
-    that names a list with too many items."""
+    """Decodes ``body`` as a ``kind``, which is a ``Body`` or a list of them.
+
+    Raises a 400 that names the invalid field; a kind with ``forbid_unknown_fields`` also rejects unknown ones. ``hint`` starts the error
+    text, and differs between endpoints. Raises a 413 that names a list with too many items.
+    """
     try:
         if len(body) > LOWEST_LIMIT and sum(map(body.count, b",[{")) > LOWEST_LIMIT:  # each item follows one of these
             _count_items(body, getattr(kind, "max_items", {}))
@@ -70,7 +72,7 @@ def decode_body(body: bytes, kind: type[T], hint: str = _HINT) -> T:
 
 
 def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
-    """Raises 413 if the body has too many items. Counts also in fields that are ignored, because the conversion looks into some of them."""
+    """Raises 413 if the body has too many items. Counts also in fields that are ignored, because the conversion inspects some of them."""
     count = Count()
 
     def visit(value: dict[str, Any] | list[Any], path: str, limit: int) -> None:
@@ -92,14 +94,14 @@ def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
 
 
 _UNUSUAL: Final = (b"null", b"Definition", b"Connect", b"\\")
-"""A null can stand for an empty value. ``Definition`` and ``Connect`` ignore unknown fields, and so also known ones in another spelling. An
-escaped name can be either."""
+"""A body that contains one of these needs the slow path. A null can stand for an empty value. ``Definition`` and ``Connect`` ignore unknown
+fields, and so would ignore known ones in another spelling. An escape can hide either name."""
 _decoders: Final[dict[type[Any], msgspec.json.Decoder[Any]]] = {}
 
 
 def _decode_usual(body: bytes, kind: type[T]) -> T | None:
-    """Decodes a body whose fields all have their proper names, in a quarter of the time. None for any other or wrong body, and for a kind
-    that ignores unknown fields: it would ignore known ones in another spelling too."""
+    """Decodes a body whose fields all have their canonical names, in a quarter of the time. Returns None for any other or invalid body, and
+    for a kind that ignores unknown fields, because it would ignore known ones in another spelling too."""
     config = getattr(kind.__args__[0] if isinstance(kind, types.GenericAlias) else kind, "__struct_config__", None)
     if config is None or not config.forbid_unknown_fields or any(each in body for each in _UNUSUAL):
         return None
@@ -113,7 +115,7 @@ def _decode_usual(body: bytes, kind: type[T]) -> T | None:
 
 
 def _parsed(body: bytes) -> tuple[Any, bool]:
-    """The JSON value, and whether characters were replaced in it."""
+    """Returns the JSON value, and whether characters were replaced in it."""
     if not body.strip():
         raise _BadBodyError("EOF")
     with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
@@ -142,7 +144,7 @@ def _decoded(body: bytes, kind: type[T]) -> T:
 
 
 def _refuse_replaced(value: object, path: str) -> None:
-    """Raises if a replaced character is not in free text: two different names would become one."""
+    """Raises if a replacement character occurs outside free text, because two different names could become the same."""
     if isinstance(value, str):
         if REPLACEMENT in value:
             raise _BadBodyError(f"not UTF-8, or half of a surrogate pair, at `{path.removeprefix('.')}`")
@@ -160,19 +162,19 @@ def _refuse_replaced(value: object, path: str) -> None:
 
 @lru_cache
 def _fields(kind: type[Body]) -> Mapping[str, tuple[str, Any]]:
-    """Proper name and type of each field, by its proper name and by its plain one."""
+    """Returns the canonical name and the type of each field, keyed by both its canonical and its normalized name."""
     fields = {field.encode_name: (field.encode_name, field.type) for field in msgspec.structs.fields(kind)}
     return fields | {_plain(name): field for name, field in fields.items()}
 
 
 def _plain(name: str) -> str:
-    """The name in lower case, without underscores."""
+    """Returns the name in lower case, without underscores."""
     return name.lower().replace("_", "")
 
 
 @lru_cache
 def _bare(kind: Any) -> Any:
-    """The type without ``None``, ``UnsetType`` and annotations."""
+    """Returns the type without ``None``, ``UnsetType`` and annotations."""
     while True:
         origin = typing.get_origin(kind)
         if origin in (typing.Union, types.UnionType):
@@ -185,12 +187,12 @@ def _bare(kind: Any) -> Any:
 
 @lru_cache
 def _inner(kind: Any) -> Any:
-    """The type of the items of a list or of the values of a map; None if it is not declared."""
+    """Returns the type of the items of a list or of the values of a map; None if it is not declared."""
     return next((each for each in reversed(typing.get_args(kind)) if each is not Ellipsis), None)
 
 
 def _zero(kind: Any) -> object:
-    """The empty value of a type, which replaces a null in a list or map."""
+    """Returns the empty value of a type, which replaces a null in a list or map."""
     bare = _bare(kind)
     if isinstance(bare, type) and issubclass(bare, msgspec.Struct):
         return {}
@@ -198,7 +200,7 @@ def _zero(kind: Any) -> object:
 
 
 def _canonical(value: object, kind: Any) -> object:
-    """``value`` with the field names of ``kind`` and without nulls. Values of a wrong type stay, for the conversion to refuse."""
+    """Returns ``value`` with the field names of ``kind`` and without nulls. Values of a wrong type stay, for the conversion to refuse."""
     if type(value) not in _CONTAINERS:
         return value
     kind = _bare(kind)
@@ -215,7 +217,7 @@ def _canonical(value: object, kind: Any) -> object:
 
 
 def _object(value: dict[str, object], kind: type[Body]) -> dict[str, object]:
-    """A JSON object with the field names of ``kind``. Refuses other fields, unless they are ignored or have no effect."""
+    """Returns a JSON object with the field names of ``kind``. Refuses other fields, unless they are ignored or have no effect."""
     fields, found, others = _fields(kind), dict[str, object](), []
     for key, item in value.items():
         field = fields.get(key) or fields.get(_plain(key))

@@ -1,4 +1,4 @@
-"""How long the body of a request may be."""
+"""The size limit for a request body, and the 413 response for exceeding it."""
 
 from __future__ import annotations
 
@@ -12,13 +12,14 @@ SETTINGS: Final = "https://www.consul.io/docs/agent/options.html"
 
 
 class BodyLimit(Struct, frozen=True):
-    """The longest body. ``setting`` is Consul's name of the limit, if it has one."""
+    """The maximum body size. ``setting`` is Consul's name of the limit, if it has one."""
 
     max_bytes: int
     setting: str = ""
 
     def refusal(self, size: int) -> Refused:
-        """413 for a body of this size, or for one that was not received further. Clients match the text of Consul."""
+        """Returns the 413 for a body of ``size`` bytes, which may be only the part received so far. The text is Consul's, because clients
+        match it."""
         if not self.setting:
             return Refused("body_bytes", 413, f"Request body too large, max size: {self.max_bytes} bytes")
         text = f"Request body({size} bytes) too large, max size: {self.max_bytes} bytes. See {SETTINGS}#{self.setting}."

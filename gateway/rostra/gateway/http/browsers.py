@@ -5,11 +5,11 @@ the page is changed to point to the agent's address, so that the browser treats 
 The first matching row applies::
 
     a request                                                             may read  may write
-    without Origin, Sec-Fetch-Site and Accept-Language: from a program    yes       yes
-    without the first two, and neither GET nor HEAD: from a program       yes       yes
+    without Origin, Sec-Fetch-Site and Accept-Language: no web browser    yes       yes
+    without the first two, and neither GET nor HEAD: no web browser       yes       yes
     from a page, or to a host, of http_config.web_origins                 yes       yes
     with "Sec-Fetch-Site: same-origin", or "none"                         yes       yes
-    with another Sec-Fetch-Site: the browser hides the response             yes       no
+    with another Sec-Fetch-Site: the browser hides the response           yes       no
     over plain HTTP, to a name that an attacker's DNS may serve           no        no
     without Origin, or with one that has the host and port of Host        yes       yes
     with another Origin, or "null"                                        yes       no
@@ -36,8 +36,8 @@ _DEFAULT_PORTS: Final = {"http": ":80", "https": ":443"}
 
 
 class WebPages:
-    """Decides by the table above. ``names`` are those of the node, ``domains`` those that its DNS serves. ``origins`` and ``read_only`` may
-    change at any time."""
+    """Applies the table above. ``names`` are this node's host names, and ``domains`` those that its DNS serves. ``origins`` and
+    ``read_only`` may change at any time."""
 
     def __init__(self, origins: Sequence[str], names: Collection[str], domains: Sequence[str], *, read_only: bool = False) -> None:
         self._names = {"localhost", *(name.lower() for name in names if name)}
@@ -56,7 +56,7 @@ class WebPages:
         self._hosts = frozenset(_host(origin.partition("://")[2]) for origin in self._origins)
 
     def refusal(self, headers: Mapping[str, str], *, writes: bool, is_tls: bool, is_login: bool = False, method: str = "GET") -> str:
-        """The reason to refuse the request, or an empty string. With ``is_tls`` the browser has checked the name."""
+        """Returns the reason to refuse the request, or an empty string. With ``is_tls`` the browser has checked the name."""
         if not is_from_browser(headers):
             return ""
         origin, host, site = headers.get("origin"), headers.get("host", "").lower(), headers.get("sec-fetch-site")
@@ -102,13 +102,13 @@ def _is_of(origin: str | None, host: str) -> bool:
 
 
 def _normalized(origin: str) -> str:
-    """The origin in lower case, without the default port of its scheme."""
+    """Returns the origin in lower case, without the default port of its scheme."""
     origin = origin.strip().rstrip("/").lower()
     return origin.removesuffix(_DEFAULT_PORTS.get(origin.partition("://")[0], ""))
 
 
 def _host(authority: str) -> str:
-    """The host without its port, and without the brackets of an IPv6 address."""
+    """Returns the host without its port, and without the brackets of an IPv6 address."""
     if authority.startswith("["):
         return authority[1:].partition("]")[0]
     return authority.partition(":")[0].rstrip(".")

@@ -1,6 +1,6 @@
-"""Converts a JSON body that is not plain UTF-8. A script that reports its health often passes on the bytes of another program.
+"""Converts a JSON body that is not plain UTF-8. Scripts that report health often pass on the raw output of another command.
 
-What is not Unicode becomes ``REPLACEMENT``. ``bodies`` decides in which fields that is acceptable.
+Invalid bytes become ``REPLACEMENT``. ``bodies`` decides in which fields that is acceptable.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ _LOW: Final = rb"\\u[dD][c-fC-F][0-9a-fA-F]{2}"
 _UNPAIRED: Final = re.compile(rb"%b(?!%b)|%b(?<!%b.{6})" % (_HIGH, _LOW, _LOW, _HIGH))
 _DOUBLE_BYTES: Final = re.compile(rb"[\x81-\xfe][\x40-\xfe]")
 _INVALID: Final = b"\xff"
-"""Occurs in no UTF-8."""
+"""A byte that never occurs in UTF-8."""
 
 
 def in_utf8(body: bytes) -> tuple[bytes, bool]:
-    """The body in UTF-8 without a byte-order mark, and whether invalid bytes or escapes of unpaired surrogates were replaced."""
+    """Returns the body in UTF-8 without a byte-order mark, and whether invalid bytes or escapes of unpaired surrogates were replaced."""
     text = body.decode(encoding_of(body), errors="replace")
-    masked = text.encode().replace(b"\\\\", _INVALID * 2)  # an escaped backslash begins no further escape
+    masked = text.encode().replace(b"\\\\", _INVALID * 2)  # an escaped backslash starts no further escape
     paired, count = _UNPAIRED.subn(rb"\\ufffd", masked)
     return paired.replace(_INVALID, b"\\"), bool(count) or REPLACEMENT in text
 
 
 def without_double_bytes(body: bytes) -> bytes:
-    """Makes each character of GBK, Big5 or Shift_JIS one invalid byte. Their second byte can be that of a backslash."""
+    """Replaces each GBK, Big5 or Shift_JIS character with one invalid byte, because its second byte could be mistaken for a backslash."""
     try:
         body.decode()
     except UnicodeDecodeError:

@@ -18,7 +18,7 @@ LARGE_BYTES: Final = 256 * 1024
 
 GZIP: Final[Header] = (b"Content-Encoding", b"gzip")
 BEST: Final = 9
-"""For what is compressed once and sent often."""
+"""The compression level for data that is compressed once and sent often."""
 _LEVEL: Final = 1
 _GZIP_FORMAT: Final = 31
 _RAW_FORMAT: Final = -15
@@ -51,14 +51,14 @@ async def compressed_stream(chunks: AsyncGenerator[bytes, None]) -> AsyncGenerat
 
 
 async def compress_part(text: bytes) -> bytes:
-    """Compresses a part of a stream. It ends at a whole byte, and refers to nothing before it."""
+    """Compresses one block of a stream, in a thread if it is large. The block ends on a byte boundary, and refers to no earlier data."""
     if len(text) < LARGE_BYTES:
         return part(text)
     return await asyncio.get_running_loop().run_in_executor(_THREAD, part, text)
 
 
 def part(text: bytes, level: int = _LEVEL) -> bytes:
-    """The work of ``compress_part``."""
+    """Compresses one self-contained block of a stream, synchronously."""
     packer = zlib.compressobj(level, wbits=_RAW_FORMAT)
     return packer.compress(text) + packer.flush(zlib.Z_SYNC_FLUSH)
 
@@ -69,12 +69,12 @@ def is_worth_it(headers: Sequence[Header], body: bytes) -> bool:
 
 
 def compressed_now(response: HttpResponse) -> HttpResponse:
-    """The response with its body compressed."""
+    """Returns the response with its body compressed."""
     return HttpResponse(response.status, (GZIP, *response.headers), compress(response.body))
 
 
 async def compressed(response: HttpResponse) -> HttpResponse:
-    """The response, compressed if ``is_worth_it``."""
+    """Returns the response, compressed if ``is_worth_it``. A large body is compressed in a thread."""
     if not is_worth_it(response.headers, response.body):
         return response
     if len(response.body) < LARGE_BYTES:

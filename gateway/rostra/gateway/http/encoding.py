@@ -11,19 +11,20 @@ _ENCODER: Final = msgspec.json.Encoder(order="deterministic", enc_hook=dict)  # 
 
 
 def encode_json(value: object) -> bytes:
-    """``value`` on one line. Like Go, this escapes ``<``, ``>``, ``&`` and the two Unicode line separators. They occur only in strings, so
-    the encoded bytes can be replaced."""
+    """Encodes ``value`` on one line. Like Go, this escapes ``<``, ``>``, ``&`` and the two Unicode line separators. They occur only in
+    strings, so the encoded bytes can be replaced."""
     encoded = _ENCODER.encode(value).replace(b"<", b"\\u003c").replace(b">", b"\\u003e").replace(b"&", b"\\u0026")
     return encoded if encoded.isascii() else encoded.replace(b"\xe2\x80\xa8", b"\\u2028").replace(b"\xe2\x80\xa9", b"\\u2029")
 
 
 def indent_json(encoded: bytes) -> bytes:
-    """JSON for ``?pretty`` (https://developer.hashicorp.com/consul/api-docs/api-structure#formatted-json-output)."""
+    """Indents JSON for ``?pretty`` (https://developer.hashicorp.com/consul/api-docs/api-structure#formatted-json-output)."""
     return msgspec.json.format(encoded, indent=4) + b"\n"
 
 
 def join_list(fragments: Sequence[bytes]) -> bytes:
-    """A JSON list of encoded items. It is joined once, because a copy of a long list takes several times as long as the join."""
+    """Joins encoded items into a JSON list. The brackets are added before the join, because copying a long list takes several times as long
+    as joining it."""
     if not fragments:
         return b"[]"
     whole = list(fragments)

@@ -1,6 +1,6 @@
-"""Checks of a request head that the parser does not make (RFC 9110 and 9112). They come before the request is routed.
+"""Validates a request head beyond what the parser does (RFC 9110 and 9112). This happens before the request is routed.
 
-The parser itself is strict where two readers could split a connection into different requests (request smuggling). It refuses two lengths,
+The parser itself is strict where two parsers could split a connection into different requests (request smuggling). It refuses two lengths,
 a length beside chunks, line ends without CR, folded headers and spaces before a colon with 400.
 """
 
@@ -28,7 +28,7 @@ BAD_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2}).{0,2}", re.DOTALL)
 
 
 class Refused(Exception):
-    """Ends the connection with a response. ``why`` is the label in the metrics."""
+    """Refuses a request with this status and text, and closes the connection. ``why`` is the label in the metrics."""
 
     def __init__(self, why: str, status: int, text: str) -> None:
         super().__init__(text)
@@ -36,13 +36,13 @@ class Refused(Exception):
         self.headers: Mapping[str, str] = {}
 
     def of(self, headers: Mapping[str, str]) -> Refused:
-        """Adds the headers of the request, so that the response has its ID."""
+        """Adds the headers of the request, so that the response can carry the request ID."""
         self.headers = headers
         return self
 
 
 def bad_request(problem: str) -> Refused:
-    """400 with the text of Consul's server."""
+    """Returns a 400 with the text of Consul's server."""
     return Refused("not_http", 400, f"400 Bad Request: {problem}")
 
 
@@ -80,8 +80,8 @@ def awaits_continue(version: str, headers: Headers, by_name: Mapping[str, str]) 
 
 
 def escape_line(data: bytes) -> tuple[bytes, bool]:
-    """Escapes the bytes above 127 in the request line that ``data`` begins with or continues, and tells whether the line goes on. The
-    parser refuses such bytes, but curl sends them in a query, and Consul accepts them."""
+    """Percent-encodes the bytes above 127 in the request line that ``data`` starts or continues. Also returns whether the line continues
+    after ``data``. The parser rejects such bytes, but curl sends them in a query, and Consul accepts them."""
     end = data.find(b"\n")
     line = data if end < 0 else data[:end]
     if not line.isascii() and len(line) <= _ESCAPED_BYTES_MAX:
@@ -90,7 +90,7 @@ def escape_line(data: bytes) -> tuple[bytes, bool]:
 
 
 def split_target(target: bytes) -> tuple[bytes, bytes]:
-    """Path and query of a request target, which is a path, or a whole URL in requests to a proxy (RFC 9112 section 3.2). Raises
+    """Returns the path and query of a request target, which is a path, or a whole URL in requests to a proxy (RFC 9112 section 3.2). Raises
     ``Refused``."""
     if target.startswith(b"/"):
         path, _, query = target.partition(b"?")

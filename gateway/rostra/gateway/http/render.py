@@ -1,4 +1,4 @@
-"""Answers with JSON, for endpoints that are not catalog reads."""
+"""Builds JSON responses, for endpoints that are not catalog reads."""
 
 from __future__ import annotations
 
@@ -25,5 +25,5 @@ def is_pretty(request: Request, settings: GatewaySettings) -> bool:
 def render_encoded(
     request: Request, body: bytes, settings: GatewaySettings, *, status: int = 200, headers: Sequence[Header] = ()
 ) -> HttpResponse:
-    """A response with a body that is JSON on one line already."""
+    """Returns a response for a body that is already encoded as single-line JSON."""
     return json_response(indent_json(body) if is_pretty(request, settings) else body, status=status, headers=headers)

@@ -29,7 +29,7 @@ _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 READ_PARAMETERS: Final = ("dc", "stale", "consistent", "leader", "max_stale", "index", "wait", "pretty", "token")
 """Query parameters of every read of the catalog, health, keys and sessions."""
 _OPTIONS: Final = frozenset({"wait", "index", "stale", "consistent", "cached", "max_stale"})
-"""Those that ``read_options`` looks at."""
+"""The parameters that ``read_options`` uses."""
 _SAMENESS_GROUP: Final = ("sg", "sameness-group")
 """The documented name of this parameter, and the one that Go's client sends."""
 _PLACES: Final = frozenset({"partition", "peer", *_SAMENESS_GROUP})
@@ -37,9 +37,9 @@ _NOTE: Final = re.compile(r"(?:^|&)note=[^&]*")
 
 
 class Parameters(frozenset[str]):
-    """The names in a query string, and their values. A name may occur several times. Without ``=`` its value is empty. Raises 400 for an
-    invalid percent-escape, except in the ``note`` of a heartbeat. It is a set because a request asks about ten times whether it has a
-    name."""
+    """The parameter names in a query string, with their values. A name may occur several times, and has an empty value without ``=``.
+    Raises 400 for an invalid percent-escape, except in the ``note`` of a heartbeat. It subclasses ``frozenset`` because each request tests
+    about ten names for presence."""
 
     __slots__ = ("_values",)
     _values: Mapping[str, Sequence[str]]
@@ -53,21 +53,21 @@ class Parameters(frozenset[str]):
         return parameters
 
     def get(self, name: str, default: str = "") -> str:
-        """The first value of a name."""
+        """Returns the first value of a name."""
         values = self._values.get(name)
         return values[0] if values else default
 
     def all(self, name: str) -> Sequence[str]:
-        """All values of a name, in order."""
+        """Returns all values of a name, in order."""
         return self._values.get(name, ())
 
     def encoded(self) -> str:
-        """All parameters in order of name, encoded as Consul shows them."""
+        """Returns all parameters in order of name, encoded as Consul shows them."""
         return urlencode(sorted(self._values.items()), doseq=True)
 
 
 def _split(query: str) -> Mapping[str, Sequence[str]]:
-    """``parse_qs``, which takes several times as long, is needed only for escapes."""
+    """Parses a query string. ``parse_qs`` takes several times as long, so it is used only if there are escapes."""
     if "%" in query or "+" in query:
         return parse_qs(query, keep_blank_values=True)
     values: dict[str, list[str]] = {}
@@ -99,14 +99,14 @@ class Request(Struct, frozen=True):
     permissions: TokenPermissions = EVERYBODY
 
     def acting(self, secret: str, permissions: TokenPermissions) -> Request:
-        """The request with the permissions of its token."""
+        """Returns a copy of the request with its token and that token's permissions."""
         return replace(self, secret=secret, permissions=permissions)
 
 
 def clean_path(raw_path: bytes) -> bytes:
     """Removes empty, ``.`` and ``..`` segments. A slash at the end stays.
 
-    It looks at the path before it is decoded, because escaped characters belong to a name. Consul decodes first, and so has no URL for a
+    It works on the path before it is decoded, because escaped characters belong to a name. Consul decodes first, and so has no URL for a
     service called ``/lead`` or ``a//b``.
     """
     if b"//" not in raw_path and b"/." not in raw_path:
@@ -116,7 +116,7 @@ def clean_path(raw_path: bytes) -> bytes:
 
 
 def accepted_types(headers: Mapping[str, str]) -> Sequence[str]:
-    """The media types in ``Accept``, in their order, with parameters and without spaces."""
+    """Returns the media types in ``Accept``, in their order, with parameters and without spaces."""
     return ["".join(each.split()).lower() for each in headers.get("accept", "").split(",")]
 
 
@@ -242,7 +242,7 @@ def check_namespace(request: Request) -> None:
 
 
 def required_flag(parameters: Parameters, name: str) -> bool:
-    """The value of a flag that is required, like ``enable`` of maintenance."""
+    """Returns the value of a required flag, like ``enable`` of maintenance."""
     if name not in parameters:
         raise HttpError(400, f"Missing value for {name}")
     text = parameters.get(name)
@@ -257,6 +257,6 @@ def is_set(parameters: Parameters, name: str) -> bool:
 
 
 def node_meta(parameters: Parameters) -> tuple[tuple[str, str], ...]:
-    """The pairs of ``node-meta=KEY:VALUE``, which may be repeated. A node must match all of them."""
+    """Returns the pairs of ``node-meta=KEY:VALUE``, which may be repeated. A node must match all of them."""
     pairs = (text.partition(":") for text in parameters.all("node-meta"))
     return tuple((key, value) for key, _, value in pairs)

@@ -1,4 +1,4 @@
-"""A response, and its bytes. Cached responses and all others are encoded here, so the bytes cannot differ."""
+"""The response types and their wire encoding. Cached and uncached responses are both encoded here, so their bytes cannot differ."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ class HttpResponse(Struct, frozen=True):
 
 
 class StreamedResponse(Struct, frozen=True):
-    """A response of unknown length, sent in chunks until the client disconnects or the chunks end. With ``has_end``, an error in the middle
-    breaks the connection, because an incomplete answer must not look complete."""
+    """A response of unknown length, sent in chunks until they run out or the client disconnects. If the stream is finite (``has_end``), an
+    error in the middle aborts the connection, so that an incomplete response does not look complete."""
 
     headers: Sequence[Header]
     chunks: AsyncIterator[bytes]
@@ -67,28 +67,27 @@ DONE: Final = HttpResponse()
 
 
 def header_text(text: str) -> bytes:
-    """Text for the value of a header. A name may contain anything, so other characters than printable ASCII become question
-    marks."""
+    """Encodes text as a header value. Names may contain anything, so characters other than printable ASCII are replaced with "?"."""
     return bytes(each if 32 <= each < 127 else ord("?") for each in text.encode("ascii", "replace"))
 
 
 def filtered_if(may_hide: bool) -> tuple[Header, ...]:
-    """The headers that say whether a list may lack entries."""
+    """Returns the header that marks a list as possibly filtered by ACLs, if ``may_hide``."""
     return (FILTERED,) if may_hide else ()
 
 
 def json_response(body: bytes, *, status: int = 200, headers: Sequence[Header] = ()) -> HttpResponse:
-    """JSON that is encoded already."""
+    """Returns a response with JSON that is already encoded."""
     return HttpResponse(status, (JSON, VARY, *headers), body)
 
 
 def text_response(status: int, text: str, headers: Sequence[Header] = ()) -> HttpResponse:
-    """One line of text for a person. Consul's clients compare these texts."""
+    """Returns a response with one line of text. Consul's clients compare these texts."""
     return HttpResponse(status, (TEXT, VARY, *headers), text.encode(errors="replace"))
 
 
 def error_response(error: RostraError) -> HttpResponse:
-    """The text of the error as plain text, as in Consul (https://developer.hashicorp.com/consul/api-docs/api-structure)."""
+    """Returns the error's message as plain text, as in Consul (https://developer.hashicorp.com/consul/api-docs/api-structure)."""
     match error:
         case HttpError():
             return text_response(error.status, str(error), error.headers)
@@ -117,16 +116,17 @@ class Date:
 
 
 def encode_head(status: int, headers: Sequence[Header], date: bytes, framing: bytes, connection: bytes) -> bytes:
-    """Status line and headers. ``framing`` is the header that says where the body ends, ``connection`` the ``Connection`` header."""
+    """Encodes the status line and headers. ``framing`` is the header that says where the body ends, ``connection`` the ``Connection``
+    header."""
     line = _PHRASES.get(status) or b"HTTP/1.1 %d " % status
     return b"\r\n".join([line, *map(b": ".join, headers), b"Date: " + date, framing + connection, b""])
 
 
 def with_request_id(encoded: bytes, trace: str) -> bytes:
-    """Adds the ID of a followed request after the status line."""
+    """Adds the ID of a traced request after the status line."""
     return encoded.replace(b"\r\n", b"\r\nX-Request-Id: %b\r\n" % trace.partition(" ")[0].encode(), 1)
 
 
 def encode(response: HttpResponse, date: bytes, connection: bytes = KEEPS) -> bytes:
-    """The whole response in wire format."""
+    """Encodes the whole response in wire format."""
     return encode_head(response.status, response.headers, date, LENGTH % len(response.body), connection) + response.body

@@ -1,4 +1,8 @@
-"""Finds out whether a response is incomplete because its request has no token. Watches hold back such a response if it is empty."""
+"""Determines whether a response is incomplete because its request has no token.
+
+Such a response gets the header ``NEEDS_TOKEN``. Watching clients hold it back if it is empty. A view ``hides`` if the token's permissions
+have removed entries from it.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ NEEDS_TOKEN: Final[Header] = (b"X-Rostra-Needs-Token", b"true")
 
 
 class TokenNeed(enum.IntEnum):
-    """When the response to a read lacks something only for the want of a token."""
+    """The condition under which a read's response gets the header ``NEEDS_TOKEN``."""
 
     NEVER = 0
     IF_HIDDEN = 1
@@ -29,7 +33,8 @@ class TokenNeed(enum.IntEnum):
 
 
 def token_need(permissions: TokenPermissions, topics: Sequence[Topic], *, has_filter: bool) -> TokenNeed:
-    """A filter may select only what the anonymous token may read, so hidden entries mean nothing for it."""
+    """Returns the condition for a read of these topics. A filter may select only what the anonymous token may read, so with a filter,
+    hidden entries prove nothing."""
     if permissions is EVERYBODY:  # the catalog may enforce access control before this process knows it
         return TokenNeed.IF_HIDDEN
     if not is_anonymous(permissions.caller):

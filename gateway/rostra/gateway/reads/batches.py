@@ -1,8 +1,9 @@
-"""Reads that share a barrier because they arrived in the same turn of the event loop (docs/architecture.md, "A read").
+"""Lets reads that arrive in the same iteration of the event loop share one barrier (docs/architecture.md, "A read").
 
-A batch closes at the end of the turn. Only then is the barrier requested, so it is valid for every read of the batch. A leader in this
-process returns the barrier within the call, and the whole batch is answered at once: a request takes one turn of the loop, no task and no
-future. If that is not possible, each read waits for the barrier that the hub shares among all reads.
+A *barrier* is the leader's confirmation that the views contain every write acknowledged before it. A batch closes at the end of the loop
+iteration. Only then is the barrier requested, so it is valid for every read in the batch. If the leader is in this process, it returns the
+barrier synchronously, and the whole batch is served right away, without a task or a future. Otherwise, each read waits for the barrier that
+the hub shares among all reads.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from rostra.views.reader import BarrierReader
 
 
 class Waiting(Protocol):
-    """A request in a batch. ``shared_read`` is its read, if all requests for this read get the same bytes; else None."""
+    """A request in a batch. ``shared_read`` is its read if all requests for that read get the same bytes, and None otherwise."""
 
     @property
     def shared_read(self) -> Read | None: ...
@@ -34,7 +35,8 @@ class Waiting(Protocol):
 
 
 class Batch:
-    """Collects the reads of one consistency. ``cached_response`` returns the whole response to a read, or empty bytes."""
+    """Collects the reads of one consistency level. ``cached_response`` returns the encoded response to a read, or empty bytes if it is not
+    ready."""
 
     def __init__(self, reader: BarrierReader, cached_response: Callable[[Read, Barrier], bytes], consistency: Consistency) -> None:
         self._reader = reader
@@ -44,7 +46,7 @@ class Batch:
         self._waiting: dict[asyncio.Future[Barrier], list[Waiting]] = {}
 
     def join(self, cycle: Waiting) -> None:
-        """Adds a request. At the end of this turn it is answered, or waits for the shared barrier."""
+        """Adds a request. At the end of this loop iteration, it is served or waits for the shared barrier."""
         if not self._filling:
             asyncio.get_running_loop().call_soon(self._close)
         self._filling.append(cycle)
@@ -58,7 +60,7 @@ class Batch:
             self._answer(batch, barrier)
 
     def _await_barrier(self, batch: list[Waiting]) -> None:
-        """The hub counts and limits requests, so each one asks for the barrier."""
+        """Waits for the hub's shared barrier. The hub counts and limits requests, so the barrier is requested once for each."""
         for cycle in batch:
             try:
                 future = self._reader.barrier(self._consistency)
@@ -82,7 +84,7 @@ class Batch:
             self._answer(sharing, future.result())
 
     def _answer(self, batch: list[Waiting], barrier: Barrier) -> None:
-        """Answers the batch. Nothing else runs meanwhile, so equal reads get the same bytes."""
+        """Serves the batch. Nothing else runs meanwhile, so equal reads get the same bytes."""
         responses: dict[Read | None, bytes] = {}
         for cycle in batch:
             read = cycle.shared_read
@@ -94,5 +96,5 @@ class Batch:
                     cycle.write(encoded)
                 else:
                     cycle.answer_from_views(barrier)
-            except Exception as error:  # a defect affects only the request that met it, not the others in the batch
+            except Exception as error:  # a bug affects only the request that hit it, not the others in the batch
                 cycle.fail(error)

@@ -1,4 +1,5 @@
-"""Whether a response about keys or sessions may lack entries. Their views do not tell that, so the rules of the token decide."""
+"""Determines whether a response about keys or sessions may have been filtered by ACLs. Their views do not record that, so it is derived
+from the token's rules."""
 
 from __future__ import annotations
 
@@ -13,14 +14,15 @@ from rostra.views.view import View
 
 
 def limited_topics(caller: Caller, topics: Sequence[Topic], node: str) -> tuple[bool, ...]:
-    """Returns for each topic whether the caller may not read all that it could have. Empty if that is true of none. ``node`` is
-    the name in the request, which a topic has only in lower case."""
+    """Returns, for each topic, whether the caller's rules could hide some of its entries. Returns an empty tuple if that holds for no
+    topic. ``node`` is the name as spelled in the request, because a topic has it only in lower case."""
     limited = tuple([_is_limited(caller, topic, node) for topic in topics])
     return limited if any(limited) else ()
 
 
 def may_lack_entries(limited: Sequence[bool], views: Sequence[View]) -> bool:
-    """The response shows the first view that has entries, or else the last one. A session that was found is a whole response."""
+    """Whether the response may lack entries, given the result of ``restricted_topics``. A response shows the first view that has entries,
+    or else the last one. A single session that was found is always complete."""
     if not limited:
         return False
     for is_limited, view in zip(limited, views, strict=True):

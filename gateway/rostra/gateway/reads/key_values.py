@@ -1,7 +1,7 @@
 """The JSON of keys, and the responses that show them (https://developer.hashicorp.com/consul/api-docs/kv#read-key).
 
-A response is made in two steps. The *body* has everything that the response depends on; it is empty if there is no such key. ``…_answer``
-makes the response of it. So a blocking query wakes exactly when the body changes.
+A response is built in two steps. A ``…_body`` function returns everything that the response depends on, or empty bytes if there is no such
+key. A ``…_response`` function turns that body into the response. So a blocking query wakes exactly when the body changes.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ RAW: Final[tuple[Header, ...]] = (
     (b"X-Content-Type-Options", b"nosniff"),
     VARY,
 )
-"""The type is never guessed: a browser must not run what somebody stored (CVE-2020-25864)."""
+"""The headers of a raw value. They forbid content sniffing, because a browser must not execute stored data (CVE-2020-25864)."""
 
 _NOT_UTF8: Final = re.compile("[\udc80-\udcff]")
 
 
 def key_name(key: bytes) -> bytes:
-    """The key as a JSON string. Each byte that is not UTF-8 becomes U+FFFD, escaped as in Consul."""
+    """Encodes the key as a JSON string. Each byte that is not UTF-8 becomes U+FFFD, escaped as in Consul."""
     try:
         return encode_json(key.decode())
     except UnicodeDecodeError:
@@ -37,7 +37,7 @@ def key_name(key: bytes) -> bytes:
 
 
 class _KeyRecord(Struct, rename="pascal", gc=False):
-    """An empty value is null; ``Session`` is there only while the key is locked."""
+    """The JSON of a key. An empty value is null, and ``Session`` is present only while the key is locked."""
 
     lock_index: int
     key: str | Raw
@@ -49,12 +49,12 @@ class _KeyRecord(Struct, rename="pascal", gc=False):
 
 
 def key_json(record: KeyValue) -> bytes:
-    """The record of a key."""
+    """Encodes one key's record."""
     return keys_json((record,))[1:-1]
 
 
 def keys_json(records: Sequence[KeyValue]) -> bytes:
-    """The list of these records."""
+    """Encodes the records as a JSON list."""
     shown = []
     for each in records:
         key = each.key.decode() if each.key.isascii() else Raw(key_name(each.key))
@@ -65,7 +65,7 @@ def keys_json(records: Sequence[KeyValue]) -> bytes:
 
 
 def names_json(records: Sequence[KeyValue]) -> bytes:
-    """The list of their keys."""
+    """Encodes the names of the records as a JSON list."""
     try:
         return encode_json([record.key.decode() for record in records])
     except UnicodeDecodeError:
@@ -73,30 +73,31 @@ def names_json(records: Sequence[KeyValue]) -> bytes:
 
 
 def cut_name(key: bytes, prefix: bytes, separator: bytes) -> bytes:
-    """The key up to the first separator behind the prefix. An empty separator cuts nothing."""
+    """Truncates the key after the first separator that follows the prefix. An empty separator truncates nothing."""
     end = key.find(separator, len(prefix)) if separator else -1
     return key if end < 0 else key[: end + len(separator)]
 
 
 def list_body(records: Sequence[bytes]) -> bytes:
-    """The body of a response with these records."""
+    """Returns the body of a response with these records."""
     return join_list(records) if records else b""
 
 
 def list_response(body: bytes, pretty: bool, headers: Sequence[Header]) -> HttpResponse:
-    """The response with a list, or 404 without a body if there is none."""
+    """Returns the response with a list, or a 404 if ``body`` is empty."""
     if not body:
         return HttpResponse(404, (VARY, *headers))
     return json_response(indent_json(body) if pretty else body, headers=headers)
 
 
 def raw_body(record: KeyValue) -> bytes:
-    """The value behind a line with what the headers show. Without this line, a view would miss a change that leaves the value equal."""
+    """Returns the value, preceded by a line with the metadata for the headers. Without that line, a blocking query would miss a change that
+    leaves the value equal."""
     return b"%d %d %d %b\n%b" % (record.modify_index, record.flags, record.lock_index, record.session.encode(), record.value)
 
 
 def raw_response(body: bytes, _pretty: bool, headers: Sequence[Header]) -> HttpResponse:
-    """The response with the value itself, or 404 without a body. Consul shows flags and session only in JSON."""
+    """Returns the response with the raw value, or a 404 if ``body`` is empty. Consul shows flags and session only in JSON."""
     if not body:
         return HttpResponse(404, (VARY, *headers))
     shown, _, value = body.partition(b"\n")

@@ -1,6 +1,7 @@
-"""Lists that a catalog selects and hands over in pages, without a view (docs/design/gateway.md#large-lists).
+"""Streams lists that are too large for a view. The catalog selects the records and returns them in pages
+(docs/design/gateway.md#large-lists).
 
-Each page is rendered and sent before the next is taken. A short result is a usual answer with its length.
+Each page is rendered and sent before the next is fetched. A short result is sent as an ordinary response with ``Content-Length``.
 """
 
 from __future__ import annotations
@@ -23,11 +24,11 @@ from rostra.gateway.reads.lookup import Listing, Row, Views
 from rostra.gateway.reads.read import Read
 
 PIECE_BYTES: Final = 64 * 1024
-"""A piece, which is sent in one call, ends with the rows that reach this size."""
+"""Rows are collected into a chunk until it reaches this size. Each chunk is sent in one call."""
 PART_ROWS: Final = 128
-"""Rows that are passed on at once."""
+"""Number of rows that are processed in one batch."""
 INDENT_BYTES: Final = 4 * 1024 * 1024
-"""Longest list of a view that is indented in one step, which takes 40 ms. A longer one is sent in parts too."""
+"""The largest list from a view that is indented in one step, which takes 40 ms. A longer one is streamed too."""
 MAX_TOPICS: Final = 4096
 
 Parts = AsyncGenerator[list[Row], None]
@@ -35,15 +36,16 @@ Distance = Callable[[str], float] | None
 
 
 class FirstReads:
-    """Knows which topics were read before. Only those are worth a large view."""
+    """Remembers which topics have been read before. Only a topic that is read repeatedly is worth a large view."""
 
     def __init__(self, may_be_large: Callable[[Topic], bool]) -> None:
         self._may_be_large = may_be_large
         self._read: OrderedDict[Topic, bool] = OrderedDict()
-        """Whether each topic is very large. ``ViewWarmup`` decides when such a topic gets its view."""
+        """For each topic that was read, whether it is very large. ``ViewWarmup`` decides when such a topic gets its view."""
 
     def __contains__(self, read: Read) -> bool:
-        """Whether to read without a view. A blocking query wants one. So does a stale read, to be served in an outage."""
+        """Whether this read should be served without a view. A blocking query needs a view, and so does a stale read, which must work
+        during an outage."""
         if read.results.index or read.options.index or read.consistency is Consistency.STALE or read.lookup.listing is None:
             return False
         return self.may_skip_view(read.topics[0]) and self._may_be_large(read.topics[0])
@@ -60,14 +62,14 @@ class FirstReads:
         return topic in self._read
 
     def note(self, topic: Topic) -> None:
-        """Takes note of a read without a view, so that the next one gets one."""
+        """Records a read without a view, so that the next read of the topic creates one."""
         self._read.setdefault(topic, False)
         if len(self._read) > MAX_TOPICS:
             self._read.popitem(last=False)
 
 
 def is_for_size(error: RostraError, consistency: Consistency, contact: Contact) -> bool:
-    """Whether views may have failed only because they are large: there is no room for them, or they did not arrive in time."""
+    """Whether a read may have failed only because its views are large: there is no memory for them, or they did not load in time."""
     is_late = isinstance(error, NotReady) and consistency is Consistency.STALE and contact.is_sound
     return is_late or isinstance(error, NoRoomForView | ViewLoading | ViewLate)
 
@@ -79,7 +81,7 @@ def is_indented_in_parts(read: Read) -> bool:
 async def list_response(
     read: Read, listing: Listing, parts: Parts, headers: Sequence[Header], distance: Distance
 ) -> HttpResponse | StreamedResponse:
-    """The response with the rows of ``parts``, which it closes."""
+    """Returns the response with the rows of ``parts``, and closes ``parts``. It is streamed unless it fits into one chunk."""
     pieces = _pieces(_in_order(parts, distance), listing.brackets, pretty=read.pretty)
     first, second = await anext(pieces), await anext(pieces, None)
     if second is None:
@@ -97,7 +99,8 @@ async def list_response(
 
 
 async def listed_parts(listing: Listing, found: ListedTopic, *, by_node: bool) -> Parts:
-    """Renders each page as one row, or with ``by_node`` each record."""
+    """Renders the pages from the catalog. Each page becomes one row. With ``by_node``, each record becomes a row, so that the rows can be
+    sorted by distance."""
     async with aclosing(found.pages):
         async for page in found.pages:
             if by_node:
@@ -107,7 +110,7 @@ async def listed_parts(listing: Listing, found: ListedTopic, *, by_node: bool) -
 
 
 async def followed_by(parts: Parts, at_end: Callable[[], None]) -> Parts:
-    """Yields the parts, and calls ``at_end`` if all of them were taken."""
+    """Yields the parts, and calls ``at_end`` if all of them were consumed."""
     async with aclosing(parts):
         async for rows in parts:
             yield rows
@@ -115,14 +118,14 @@ async def followed_by(parts: Parts, at_end: Callable[[], None]) -> Parts:
 
 
 async def view_parts(read: Read, views: Views) -> Parts:
-    """The rows that the read selects from frozen views."""
+    """Yields, in batches, the rows that the read selects from frozen views."""
     steps = read.lookup.steps(views, read.match)
     while some := list(islice(steps, PART_ROWS)):
         yield list(filter(None, some))
 
 
 async def _in_order(parts: Parts, distance: Distance) -> AsyncGenerator[list[bytes], None]:
-    """The encoded rows, a few at a time. With ``distance``, the first ones come after all were received."""
+    """Yields the encoded rows in batches. With ``distance``, they are sorted by it, so nothing is yielded until all have arrived."""
     by_distance: dict[float, list[bytes]] = {}
     async with aclosing(parts):
         time_slice = await begin_request()
@@ -142,7 +145,7 @@ async def _in_order(parts: Parts, distance: Distance) -> AsyncGenerator[list[byt
 
 
 async def _pieces(rows: AsyncGenerator[list[bytes], None], brackets: bytes, *, pretty: bool) -> AsyncGenerator[bytes, None]:
-    """The JSON of all rows, in at least one piece."""
+    """Yields the JSON of all rows, in at least one chunk."""
     opening, closing = brackets[:1], brackets[1:]
     piece, has_rows = opening, False
     async with aclosing(rows):

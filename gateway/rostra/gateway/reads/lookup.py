@@ -1,6 +1,7 @@
-"""A read as a pure function: which topics its response needs, and how the JSON is made from their views.
+"""Describes a read as a pure function: which topics its response needs, and how its JSON is rendered from their views.
 
-Lookups are compared by topics and key. Two requests for which both are equal get the same bytes.
+The endpoints create lookups, and ``Reads`` executes them. Two requests whose lookups have equal ``topics`` and ``key`` get the same bytes,
+and so share a cached response.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ Match: TypeAlias = Callable[[Record], bool]
 
 
 class Row(NamedTuple):
-    """An item of a list: the record for the filter, the name of its node, and its JSON."""
+    """An item of a list: the record that a filter is applied to, the name of its node for ``?near``, and its JSON."""
 
     record: Record
     node: str
@@ -30,7 +31,7 @@ class Row(NamedTuple):
 
 
 class Listing(Struct, frozen=True):
-    """How a list is read without views."""
+    """Describes how to read a list from the catalog in pages, without views."""
 
     selection: Selection
     render: Callable[[Page], bytes]
@@ -41,44 +42,46 @@ class Listing(Struct, frozen=True):
 
 
 class Lookup(Struct, frozen=True):
-    """One read. ``rows`` selects the items by every condition except the filter; it may yield None for each other one, so that
-    its caller can pause. ``shape`` joins encoded rows into the response.
-
-    ``whole`` is a faster way to the same response if there are no conditions.
-    """
+    """One read, as a function of the views of ``topics``."""
 
     topics: tuple[Topic, ...]
     key: Hashable
+    """Distinguishes different reads of the same topics."""
     rows: Callable[[Views], Iterable[Row | None]]
+    """Yields the items that meet every condition except ``?filter``. It may yield None for each other item, so that its caller can yield to
+    the event loop."""
     shape: Callable[[Views, list[bytes]], bytes]
+    """Joins the encoded rows into the response body."""
     whole: Callable[[Views], bytes] | None = None
+    """A faster way to render the same body, for a read without conditions."""
     nearness: bool = False
     """Whether ``?near`` sorts the response."""
     is_heavy: bool = False
-    """Whether a long response is rendered in slices after every change. For others, only the first time takes long."""
+    """Whether a long response is slow to render after every change, and so always needs time slices. Otherwise only its first rendering is
+    slow."""
     present: Callable[[bytes, bool, Sequence[Header]], HttpResponse] | None = None
-    """Makes the HTTP answer from the rendered one, for endpoints that do not simply show it as JSON. The arguments are the rendered answer,
-    whether to indent it, and the headers with its index."""
+    """Builds the HTTP response, for endpoints that do not simply return the rendered body as JSON. The arguments are the body, whether to
+    indent it, and the headers with its index."""
     signal: Callable[[Views], int] | None = None
     """Returns a log index. When it grows, the response counts as changed even if its bytes are the same."""
     since: Callable[[Views], int] | None = None
-    """Returns an index that names the response too, although it may be below that of the views; 0 if there is none."""
+    """Returns an index that also identifies the response, although it may be below the index of the views. Returns 0 if there is none."""
     listing: Callable[[], Listing] | None = None
-    """For a list that can be too large for views."""
+    """Returns how to read the same list without views. It is set for lists that can be too large for them."""
 
     def render(self, views: Views, match: Match | None = None, near: Callable[[str], float] | None = None) -> bytes:
-        """The response. ``near`` returns the distance of a node."""
+        """Renders the response body. ``match`` is the filter, and ``near`` returns the distance of a node."""
         if self.whole is not None and match is None and near is None:
             return self.whole(views)
         return self.put_together(views, [row for row in self.rows(views) if row and (match is None or match(row.record))], near)
 
     def steps(self, views: Views, match: Match | None) -> Iterator[Row | None]:
-        """Yields the rows for ``render``, and None for each row that the filter excludes. So the caller can pause after every row."""
+        """Yields the rows for ``render``, and None for each row that the filter excludes. The caller can thus pause after every row."""
         for row in self.rows(views):
             yield row if row and (match is None or match(row.record)) else None
 
     def put_together(self, views: Views, rows: list[Row], near: Callable[[str], float] | None = None) -> bytes:
-        """The response from the selected rows."""
+        """Builds the response body from the selected rows, sorted by ``near`` if given."""
         if near is not None and self.nearness:
             rows.sort(key=lambda row: near(row.node))
         return self.shape(views, [row.encoded for row in rows])

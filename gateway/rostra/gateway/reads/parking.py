@@ -1,7 +1,9 @@
-"""Parked blocking queries. They wait without a task of their own: one task watches for all queries that wait for the same response.
+"""Holds blocking queries without a task for each. Such a query is *parked*: one task watches the views for all queries that wait for the
+same response.
 
-A parked query consists of its connection, a deadline and an entry in a set. When the response changes, all its queries get the same bytes.
-This is done in slices of a millisecond, so that thousands of queries do not block the loop.
+A parked query consists of its connection, a deadline and an entry in a set. It is *due* when the response differs from the one that its
+index identifies. All due queries then get the same bytes. They are woken in time slices of a millisecond, so that thousands of them do not
+block the event loop.
 """
 
 from __future__ import annotations
@@ -20,14 +22,14 @@ from rostra.gateway.reads.slices import is_quick
 from rostra.views.reader import Reading
 
 LOOK_AGAIN_S: Final = 600.0
-"""Interval at which the watch of a response is renewed. Nothing depends on it."""
+"""Interval at which the watch of a response is renewed. Its value does not affect behavior."""
 RETRY_S: Final = 0.25
-"""Pause after the views could not be watched: no snapshot was ever received."""
+"""Delay before a retry if the views cannot be watched because no snapshot has been received yet."""
 
 
 Wake = Callable[[Reading | None, dict[Read, bytes]], None]
-"""Called once: with the reading for which a query is due, or None if its time is up, and with the responses that were sent in the same
-slice. The callback may reuse them and add its own."""
+"""Wakes a query, exactly once. The first argument is the state of the views that made it due, or None after a timeout. The second has the
+responses already sent in the same time slice; the callback may reuse them and add its own."""
 
 
 class Parked:
@@ -41,17 +43,17 @@ class Parked:
         self._wake = wake
 
     def end(self, reading: Reading | None, responses: dict[Read, bytes]) -> None:
-        """Ends the parking and wakes the query."""
+        """Unparks the query and calls its callback."""
         self.leave()
         self._wake(reading, responses)
 
     def leave(self) -> None:
-        """Ends the parking without waking the query, because the client is gone."""
+        """Unparks the query without waking it, because the client is gone."""
         self._lot.remove(self)
 
 
 class _Lot:
-    """All queries that wait for one answer."""
+    """All queries that wait for the same response, and the task that watches it."""
 
     def __init__(self, parking: Parking, read: Read) -> None:
         self._parking = parking
@@ -72,7 +74,7 @@ class _Lot:
             self.close()
 
     def close(self) -> None:
-        """Ends the watch when no query is left."""
+        """Stops the watch. Called when no query is left."""
         self._parking.forget(self._results)
         watch, self._watch = self._watch, None  # breaks a reference cycle: a cancelled task holds its frames, which hold this object
         if watch is not None and watch is not asyncio.current_task():
@@ -82,7 +84,7 @@ class _Lot:
         while self._parked:
             try:
                 reading = await self._parking.reads.reader.wait(self._read.topics, self._any_due, timeout_s=LOOK_AGAIN_S)
-            except Busy:  # there is no room for a topic; each query reads once more, and gets the refusal
+            except Busy:  # no memory for the view; each query reads once more, and gets the error
                 await self._end(list(self._parked), None)
             except RostraError:
                 await asyncio.sleep(RETRY_S)
@@ -91,7 +93,7 @@ class _Lot:
 
     def _any_due(self, reading: Reading) -> bool:
         if not is_quick(self._read, reading.views):
-            return True  # perhaps: ``_wake_due`` renders the response in slices and finds out
+            return True  # possibly due: ``_wake_due`` renders the response in slices and finds out
         results = self._results.refresh(reading.views)
         return any(results.is_due(parked.index) for parked in self._parked)
 
@@ -119,7 +121,7 @@ class Parking:
         self._deadlines: Deadlines[Parked] = Deadlines(lambda parked: parked.end(None, {}))
 
     def park(self, read: Read, wake: Wake) -> Parked:
-        """Parks a query until its response is due or its time is up. Raises ``Busy`` if too many are parked."""
+        """Parks a query until its response is due or it times out. Raises ``Busy`` if too many are parked."""
         self.reads.query_slots.acquire()
         lot = self._lots.get(read.results)
         if lot is None:
@@ -130,10 +132,10 @@ class Parking:
         return parked
 
     def left(self, parked: Parked) -> None:
-        """Forgets a query that has ended its parking, and frees its slot."""
+        """Removes the deadline of an unparked query, and frees its slot."""
         self._deadlines.discard(parked)
         self.reads.query_slots.release()
 
     def forget(self, results: ResultSet) -> None:
-        """Removes the entry of a response for which no query waits."""
+        """Removes the group for a response that no query waits for any more."""
         self._lots.pop(results, None)

@@ -1,5 +1,9 @@
-"""The forms of small reads: what a route and its query decide, whatever name the path has. A form says what to ask the catalog for, and
-translates the records that it selects."""
+"""Templates for *small reads*: reads of a key, a short list of keys, a service or a node, which get their records directly from the catalog
+instead of a view.
+
+A template holds everything that the route and the query string determine, so it can be reused for any name in the path. It says what to
+request from the catalog, and renders the returned records.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +25,11 @@ from rostra.views.access.callers import TokenPermissions
 from rostra.views.view import View
 
 LONGEST_NAME: Final = 1024
-"""The read of a longer name is left to the views, which bound the memory of such names."""
+"""Reads of longer names are left to the views, which limit the memory for such names."""
 
 
 class KeyForm(Struct, frozen=True, kw_only=True):
-    """The read of one key, or of a list of keys that may be short."""
+    """The template for reading one key, or a list of keys that may be short."""
 
     consistency: Consistency
     pretty: bool
@@ -38,10 +42,10 @@ class KeyForm(Struct, frozen=True, kw_only=True):
         return KeyPrefix(name, self.names_only, self.separator) if self.is_list else name
 
     def answer(self, wanted: bytes | KeyPrefix, found: FoundKey, contact: Contact) -> HttpResponse:
-        """The response, not compressed."""
+        """Returns the uncompressed response for what the catalog has found."""
         record, headers = found.record, contact_headers(found.index or 1, contact)
         if isinstance(wanted, KeyPrefix):
-            if self.names_only:  # only the list of all names exists when it is empty
+            if self.names_only:  # only the empty prefix returns an empty list instead of a 404
                 return list_response(names_json(found.listed) if found.listed or not wanted.prefix else b"", self.pretty, headers)
             return list_response(keys_json(found.listed) if found.listed else b"", self.pretty, headers)
         if self.is_raw:
@@ -50,19 +54,19 @@ class KeyForm(Struct, frozen=True, kw_only=True):
 
 
 class NameForm(Struct, frozen=True, kw_only=True):
-    """The read of one service or node. It renders with the lookup of the views, so both give the same bytes."""
+    """The template for reading one service or node. It renders with the same lookup as a read from views, so both give the same bytes."""
 
     consistency: Consistency
     pretty: bool
     kind: TopicKind
     lookup: Lookup
-    """That of any name: it renders the view that it is given."""
+    """The lookup of an earlier read. Its name does not matter, because it renders whichever view it is given."""
     text: str
-    """The filter expression."""
+    """The filter expression; ``match`` is its compiled form."""
     match: Match | None
 
     def answer(self, topic: Topic, view: View, contact: Contact, permissions: TokenPermissions) -> HttpResponse:
-        """The response, not compressed."""
+        """Returns the uncompressed response for a one-shot view of the records."""
         views = (view,)
         body = self.lookup.render(views, self.match)
         headers = (LEVEL[self.consistency], *contact_headers(view.index or 1, contact))
@@ -76,8 +80,8 @@ Form: TypeAlias = KeyForm | NameForm
 
 
 def form_of(read: Read) -> NameForm | None:
-    """The form of a prepared read. None if reads like it need views: they are of lists, block, are cached, or depend on more than the
-    records."""
+    """Returns the template for reads like this one. Returns None if they need views: they are of a list, block, use ``?cached``, or depend
+    on more than the records."""
     lookup, options = read.lookup, read.options
     if len(lookup.topics) > 1 or lookup.topics[0].kind not in NAMED or options.index or options.max_stale_s or read.is_cached or read.near:
         return None

@@ -1,4 +1,5 @@
-"""A catalog or health read, prepared from its request. The router keeps it for further requests of the same URL."""
+"""A prepared read: a ``Lookup``, which says what to render from the views, together with the options of one request. The router reuses it
+for further requests with the same URL."""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ from rostra.gateway.reads.resultsets import ResultSet, Variant
 
 
 class Read:
-    """One prepared read. All reads with the same lookup and filter share ``results``."""
+    """One prepared read. All reads with the same lookup and filter share ``results``, the cached response."""
 
     __slots__ = (
         "consistency",
@@ -60,7 +61,7 @@ class Read:
         self.gzip = gzip
         self.token_need = token_need
         self.limited = limited
-        """See ``limited_topics``."""
+        """For each topic, whether the token's rules could hide entries; see ``restricted_topics``."""
         self.is_cached = cacheable and options.cached
         self.consistency = Consistency.STALE if self.is_cached else options.consistency
         """Consistency to request from the views. ``?cached`` reads the view as it is: like Consul's cache, it is kept up to date in the
@@ -69,7 +70,8 @@ class Read:
         """Key of this read's responses in ``results.encoded_responses``."""
 
     def at(self, contact: Contact) -> Read:
-        """This read, or the same as a default read if the views are older than its ``max_stale``."""
+        """Returns this read, or a copy with default consistency if the views are older than its ``max_stale``. ``contact`` is the server's
+        last heartbeat, which says how fresh they are."""
         limit_s = self.options.max_stale_s
         if not limit_s or (contact.caught_up and contact.last_contact_ms <= limit_s * 1000):
             return self

@@ -1,11 +1,15 @@
-"""Answers to reads: with the requested consistency, blocking if requested, with Consul's headers (docs/architecture.md, "A read").
+"""Executes reads from the views: with the requested consistency, blocking if requested, and with Consul's headers (docs/architecture.md, "A
+read").
 
-``Reads.response`` does everything and may wait, so it needs a task. The other methods need none, except the last:
+A ``Read`` is a prepared request, and its ``ResultSet`` caches the rendered body and its index. A ``Reading`` is the current views of its
+topics, with ``contact``, the server's last heartbeat, which says how fresh they are.
 
-``cached_response``   the whole response as bytes, if it needs no waiting
-``encoded_response``  the whole response as bytes, rendered if it is not cached
-``render``            the response of the present views, before it is encoded
-``render_in_slices``  the same for responses that take long to render or compress; also needs a task
+``Reads.answer`` handles every case and may wait, so it needs a task. The connection code uses these methods for frequent cases:
+
+``cached_response``   returns the encoded response, if that needs no waiting
+``encoded_response``  returns the encoded response, and renders it if it is not cached
+``render``            returns the response for the current views, not yet encoded
+``render_in_slices``  does the same for responses that are slow to render or compress; only this one needs a task
 """
 
 from __future__ import annotations
@@ -62,7 +66,8 @@ from rostra.views.barriers import Barrier
 from rostra.views.reader import BarrierReader, Reading
 
 JITTER_FRACTION: Final = 1 / 16
-"""Largest random extension of a blocking query, as a fraction of its time, so that queries that began together end at different times."""
+"""Maximum random extension of a blocking query, as a fraction of its wait time, so that queries that started together time out at different
+times."""
 
 LEVEL: Final[Mapping[Consistency, Header]] = {
     Consistency.DEFAULT: (b"X-Consul-Effective-Consistency", b"leader"),
@@ -75,13 +80,13 @@ Coordinates: TypeAlias = Callable[[], Awaitable[Mapping[str, Coordinate]]]
 """Returns the network coordinates of the nodes, by node name."""
 
 _TOPIC_BYTES: Final = 64
-"""About what a topic takes besides its name."""
+"""Approximate memory for a topic, excluding its name."""
 
 _hides: Final = attrgetter("hides")
 
 
 def contact_headers(index: int, contact: Contact) -> tuple[Header, ...]:
-    """The headers for index and freshness, in the spelling of Consul's server."""
+    """Returns the headers for index and freshness, in the spelling of Consul's server."""
     return (
         (b"X-Consul-Index", b"%d" % index),
         (b"X-Consul-Knownleader", b"true" if contact.known_leader else b"false"),
@@ -90,7 +95,7 @@ def contact_headers(index: int, contact: Contact) -> tuple[Header, ...]:
 
 
 def read_response(read: Read, body: bytes, reading: Reading) -> HttpResponse:
-    """The response of a read that succeeded."""
+    """Returns the response of a read that succeeded."""
     return json_response(body, headers=_view_headers(read, reading, read.results.index))
 
 
@@ -131,7 +136,8 @@ class QuerySlots:
 
 
 class _Freshness:
-    """Stands for a period in which no view, no information about the leader and no date changed. Compared by identity."""
+    """A period in which no view, no information about the leader and no ``Date`` header changed. A response cached in the current
+    generation is still valid. Compared by identity."""
 
     __slots__ = ("changes", "contact", "date")
 
@@ -142,7 +148,7 @@ class _Freshness:
 
 
 class Reads:
-    """Answers the catalog and health reads of one datacenter."""
+    """Serves the catalog and health reads of one datacenter."""
 
     def __init__(self, reader: BarrierReader, lists: TopicListClient, coordinates: Coordinates, settings: GatewaySettings) -> None:
         self.reader = reader
@@ -155,7 +161,7 @@ class Reads:
         self.slices = Slices()
         self._warmup = ViewWarmup(reader, self.slices, is_remote=lists.is_remote)
         self._selecting = 0
-        """The first reads that wait for a catalog."""
+        """The number of first reads of large lists that are waiting for the catalog."""
         self._freshness = _Freshness(-1, Contact(), b"")
 
     def prepare(
@@ -172,8 +178,8 @@ class Reads:
         permissions: TokenPermissions = EVERYBODY,
         limited: tuple[bool, ...] = (),
     ) -> Read:
-        """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, unless the lookup applies it. ``permissions``
-        decide what the response shows."""
+        """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, or None if the lookup applies it.
+        ``permissions`` decide what the response shows."""
         topics = permissions.see(lookup.topics)
         render = (lookup.whole or lookup.render) if match is None else partial(lookup.render, match=match)
         key_bytes = len(repr((lookup.key, text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
@@ -183,7 +189,8 @@ class Reads:
                     gzip=gzip, token_need=need, limited=limited)  # fmt: skip
 
     async def answer(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse:
-        """Returns the response once it is due, or at once if it may not block. An error becomes a response with the same headers."""
+        """Returns the response. A blocking query waits until the response changes, unless ``may_block`` is false. An error becomes a
+        response with the usual headers."""
         read = read.at(self.reader.contact)
         try:
             if read.is_cached:
@@ -191,7 +198,7 @@ class Reads:
             if response := await self.first_response(read):
                 return response
             reading = await self.reader.read(read.topics, read.consistency)
-            if (fresher := read.at(reading.contact)) is not read:  # a kept response may be older than the last contact
+            if (fresher := read.at(reading.contact)) is not read:  # a cached result may be older than the last heartbeat
                 return await self.answer(fresher, may_block=may_block)
             results = read.results
             await self.slices.refreshed(read, reading.views)
@@ -203,8 +210,8 @@ class Reads:
             return (is_large and await self.without_views(read, may_block=may_block)) or self.failed_response(error)
 
     async def first_response(self, read: Read, view_read: Read | None = None) -> HttpResponse | StreamedResponse | None:
-        """The response to the first read of a large list, and to later ones while a very large list has no view. None if views must answer.
-        ``view_read`` names the views to build, if they are not those of ``read``."""
+        """Serves the first read of a large list from the catalog, without a view, and also later reads while a very large list has no view
+        yet. Returns None if the views must serve the read. ``view_read`` names the views to build, if they are not those of ``read``."""
         view_read = view_read or read
         if read not in self.first_reads or self._warmup.is_ready(view_read):
             return None
@@ -218,7 +225,7 @@ class Reads:
         self.first_reads.set_very_large(read.topics[0], is_very_large=is_very_large)
         if found is None:
             return None
-        if read.results.index or read.results.in_progress:  # views have answered meanwhile, possibly with a lower index
+        if read.results.index or read.results.in_progress:  # the views have served this read meanwhile, possibly with a lower index
             await found.pages.aclose()
             return None
         count = partial(copy_context().run, self._warmup.count, view_read, (read.lookup.key, read.text))
@@ -234,7 +241,7 @@ class Reads:
             self._selecting -= 1
 
     async def without_views(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse | None:
-        """The response as a catalog selects it. None if the read is no list, or the server is too old."""
+        """Has the catalog select the list. Returns None if the read is not a list, or if the server is too old."""
         try:
             return await self._listed(read.at(self.reader.contact), may_block=may_block)
         except Unsupported:
@@ -248,7 +255,7 @@ class Reads:
         listing, found = read.lookup.listing(), None
         if may_block and read.options.index:
             blocking = catalog.ReadOptions(read.consistency, read.options.index, max(self.wait_s(read), 0.001), read.text)
-            with self.query_slots, suppress(Unavailable):  # if the server is lost, the next one answers at once
+            with self.query_slots, suppress(Unavailable):  # if the server is lost, the next one responds without blocking
                 found = await self._lists.list(listing.selection, blocking)
         options = catalog.ReadOptions(read.consistency, filter=read.text)
         found = found or await self._lists.list(listing.selection, options)
@@ -265,13 +272,13 @@ class Reads:
         return await list_response(read, listing, parts if at_end is None else followed_by(parts, at_end), headers, distance)
 
     def failed_response(self, error: RostraError) -> HttpResponse:
-        """The response to a read that failed. Index 1 makes the client start over."""
+        """Returns the response to a failed read. Its index 1 makes the client start over."""
         refusal = error_response(error)
         return HttpResponse(refusal.status, (*refusal.headers, *contact_headers(1, Contact())), refusal.body)
 
     def render(self, read: Read, reading: Reading) -> HttpResponse:
-        """Renders the response of the present views. It is compressed for a client that accepts this if it is small or was compressed
-        before, which is certain after ``can_render_at_once``."""
+        """Renders the response for the current views. If the client accepts gzip, the body is compressed, provided that it is small or its
+        compressed form is cached. That is guaranteed after ``can_render_at_once``."""
         return self._render(read, self._results_of(read, reading), reading)
 
     def _render(self, read: Read, results: ResultSet, reading: Reading) -> HttpResponse:
@@ -291,7 +298,7 @@ class Reads:
         return response if packed is None else HttpResponse(response.status, (GZIP, *response.headers), packed)
 
     def can_render_at_once(self, read: Read, reading: Reading) -> bool:
-        """Whether ``render`` returns the complete answer without blocking the loop for long."""
+        """Whether ``render`` returns the complete response without blocking the loop for long."""
         results = read.results
         if not results.is_current(reading.views):
             if not is_quick(read, reading.views):
@@ -302,7 +309,8 @@ class Reads:
         return not read.gzip or len(results.body) < LARGE_BYTES // 2 or read.pretty in results.compressed_bodies
 
     async def render_in_slices(self, read: Read, reading: Reading) -> HttpResponse | StreamedResponse:
-        """Returns the complete answer. Renders it again in slices if its bytes were dropped, and compresses a large one in the thread."""
+        """Returns the complete response. Renders it again in time slices if its body was evicted, and compresses a large one in a
+        thread."""
         while read.results.is_body_dropped:
             await self.slices.refreshed(read, reading.views)
         results = self._results_of(read, reading)
@@ -317,8 +325,8 @@ class Reads:
         return response
 
     def cached_response(self, read: Read, barrier: Barrier | None, date: bytes, extra: tuple[Header, ...]) -> bytes:
-        """Returns ``encoded_response`` if that needs neither waiting nor a thread, else empty bytes. A repeated stale read costs only the
-        look-up if nothing has changed since."""
+        """Returns ``encoded_response`` if that needs neither waiting nor a thread, else empty bytes. If nothing has changed, a repeated
+        stale read costs only a lookup."""
         freshness = self._freshness_at(date) if barrier is None else None
         if freshness is not None:
             kept = read.results.encoded_responses.get(read.variant)
@@ -327,19 +335,20 @@ class Reads:
         try:
             reading = self.reader.peek(read.topics, barrier)
         except RostraError:
-            return b""  # ``response`` meets the same error and reports it
+            return b""  # the read in a task hits the same error, and reports it
         is_first = not read.results.index
         if reading is None or not self.can_render_at_once(read, reading):
             return b""
-        if is_first and not reading.views[0].lasts:  # a kept response serves for a second at most, and few names come again so soon
+        # Do not cache the first response of a one-shot view: it would be valid for at most a second, and few names repeat so soon.
+        if is_first and not reading.views[0].lasts:
             return self._encode(read, reading, date, extra)
         encoded = self.encoded_response(read, reading, date, extra)
         read.results.encoded_responses[read.variant].freshness = freshness
         return encoded
 
     def _freshness_at(self, date: bytes) -> _Freshness:
-        """Returns the same object while nothing changes that a response is made of. The date changes every second, so cached responses
-        read their views that often, which keeps the hub active."""
+        """Returns the same object as long as no input of any response changes. The date changes every second, so cached responses read
+        their views that often, which keeps the hub active."""
         changes, contact, freshness = self.reader.changes, self.reader.contact, self._freshness
         if freshness.changes != changes or freshness.contact is not contact or freshness.date is not date:
             freshness = self._freshness = _Freshness(changes, contact, date)
@@ -361,17 +370,17 @@ class Reads:
         return encode(HttpResponse(response.status, (*response.headers, *extra), response.body), date)
 
     def _results_of(self, read: Read, reading: Reading) -> ResultSet:
-        """Returns the result set for the present views. If rendering would be slow, returns it as it is: the caller must have awaited
-        ``slices.refreshed`` before."""
+        """Returns the result set for the current views. If rendering would be slow, returns it unchanged; the caller must have awaited
+        ``slices.refreshed`` first."""
         results, views = read.results, reading.views
         return results if results.is_current(views) or not is_quick(read, views) else results.refresh(views)
 
     def wait_s(self, read: Read) -> float:
-        """How long this read may block, with jitter."""
+        """Returns how long this read may block, with jitter."""
         return read.options.wait_s * (1 + random.random() * JITTER_FRACTION)
 
     async def _block(self, read: Read) -> Reading:
-        """Waits until the response is due. After a timeout, reads once more with the requested consistency."""
+        """Waits until the response differs from the client's. After a timeout, reads once more with the requested consistency."""
         index, results = read.options.index, read.results
 
         def may_be_due(reading: Reading) -> bool:

@@ -1,16 +1,19 @@
-"""The current answer to each read, and the index at which it last changed. A blocking query wakes only when its own response changes.
+"""Caches the current response to each read, with the index at which it last changed. A blocking query wakes only when its own response
+changes.
 
-The index is that of the *answer*, not of the topic it comes from (docs/architecture.md, "A blocking query"). It rests on one invariant:
-**for one read, an index names one answer.** A new answer takes the index of its views, which last changed then. It keeps this index while
-its bytes stay the same, whatever else changes in the views. So a client that has the index of the response has the response, and sleeps
-until the bytes change. Any other index names a response that is not known here: another gateway gave it out, or this one did before it
-forgot the read. Such a client is answered at once. That may be one answer too many, but no change is missed.
+The index is that of the *response*, not of its topic (docs/architecture.md, "A blocking query"). This rests on one invariant: **for one
+read, an index identifies one response.** A new response takes the index of its views, which is that of their last change. It keeps this
+index while its bytes stay the same, whatever else changes in the views. So a client that has the response's index also has the response,
+and waits until the bytes change.
 
-Clients take the index of some reads as a signal for more than the response shows. Such a read has a ``signal``, and gets a new index when
-that grows. So one answer can have several indexes.
+Any other index identifies a response that is unknown here: another gateway returned it, or this one did before it evicted the read. Such a
+client gets a response immediately. That response may be redundant, but no change is missed.
 
-After the log was put back, the indexes that were given out before name nothing. A client that has one is answered at once, with a lower
-index.
+For some reads, clients treat the index as a sign of changes that the response does not show. Such a read has a ``signal`` function, and
+gets a new index when its value grows. So one response can have several indexes.
+
+After a rollback of the log, the views have a new *history*, and the indexes returned before are meaningless. A client that has one gets a
+response immediately, with a lower index.
 """
 
 from __future__ import annotations
@@ -26,50 +29,52 @@ from rostra.gateway.http.encoding import indent_json
 from rostra.views.view import View
 
 MAX_RESULT_SETS: Final = 4096
-"""Result sets kept. The least recently used one is forgotten first. If its read comes again, it starts at the index of its views."""
+"""Maximum number of result sets. The least recently used one is evicted first. If its read recurs, it starts at the index of its views."""
 
 UNUSED_S: Final = 300.0
 UNUSED_PERIODS: Final = 3
-"""A result set is forgotten when nobody has asked for it in so many periods: nobody reports that its name or its token was deleted. A
-blocking query asks again before that."""
+"""A result set is evicted after this many periods of ``UNUSED_S`` without a request, because there is no notification when its name or its
+token is deleted. A blocking query is always repeated sooner."""
 
 MAX_BYTES: Final = 64 * 1024 * 1024
-"""Bytes of responses kept. Beyond this, the oldest answers keep only their length and hash, which tell whether the response has changed."""
+"""Maximum bytes of cached responses. Beyond this, the oldest keep only their length and hash, which suffice to detect a change."""
 
 LONG_KEY: Final = 1024
 MAX_KEY_BYTES: Final = 16 * 1024 * 1024
-"""Bytes of the names, tags and filters of all result sets in which these are longer than ``LONG_KEY``. Beyond this, the oldest of them is
-forgotten."""
+"""Maximum total size of the cache keys (names, tags and filters) that are longer than ``LONG_KEY``. Beyond this, the oldest result set with
+such a key is evicted."""
 
 SHARED_BYTES: Final = 8192
-"""From this length on, equal answers of different reads are kept once: those for tokens that see the same."""
+"""Equal responses of at least this size are stored only once. They occur when different tokens see the same records."""
 MAX_LENGTHS: Final = 256
+"""Maximum size of the table that finds equal responses by their length."""
 
 NO_LOAD: Final = -1
 """A load number that no view has."""
 
 
 Variant: TypeAlias = tuple[bool, bool, bool, int, int, tuple[bool, ...]]
-"""What the responses of one result set differ by: indented, compressed, cached, the requested ``Consistency``, the ``TokenNeed``, and
-the ``limited_topics``."""
+"""What distinguishes the encoded responses of one result set: indentation, compression, ``?cached``, the requested ``Consistency``, the
+``TokenNeed``, and the ``restricted_topics``."""
 
 
 Signal: TypeAlias = Callable[[Sequence[View]], int] | None
 
 Versions: TypeAlias = tuple[tuple[str, int, int], ...]
-"""History, index and load number of each view at one time. No two views share a load number, so the views need not be kept."""
+"""The history, index and load number of each view at one time. The history identifies the log, and the load number the snapshot that the
+view has loaded. No two views share a load number, so the views themselves need not be retained."""
 
 _version: Final = attrgetter("history", "index", "loads")
 _index: Final = itemgetter(1)
 
 
 def versions_of(views: Sequence[View]) -> Versions:
-    """The present versions of the views."""
+    """Returns the current versions of the views."""
     return tuple(map(_version, views))
 
 
 class EncodedResponse:
-    """A whole response in wire format. ``freshness`` is the last one for which it was found to be current."""
+    """A whole response in wire format. ``freshness`` is the last cache generation (see ``reads``) in which it was found to be valid."""
 
     __slots__ = ("_contact", "_date", "_hides", "encoded", "freshness")
 
@@ -81,15 +86,15 @@ class EncodedResponse:
         self._hides = hides
 
     def matches(self, date: bytes, contact: Contact, *, hides: bool) -> bool:
-        """Whether the response states this date and contact, and that ACLs hide entries. ``date`` is compared by identity:
-        there is one object for each second."""
+        """Whether the response's headers match this date, this server freshness (``contact``), and whether ACLs hide entries. ``date`` is
+        compared by identity: there is one object for each second."""
         own = self._contact
         is_same_contact = own.last_contact_ms == contact.last_contact_ms and own.known_leader is contact.known_leader
         return is_same_contact and self._date is date and self._hides is hides
 
 
 class ResultSet:
-    """The response to one read. Only ``refresh`` and ``update`` change it; between two awaits it is consistent."""
+    """The cached response to one read. Only ``refresh`` and ``update`` change it; between two awaits it is consistent."""
 
     __slots__ = (
         "_digest",
@@ -119,7 +124,8 @@ class ResultSet:
         signal: Signal = None,
         since: Signal = None,
     ) -> None:
-        """``on_growth`` is called whenever the result set may hold more bytes than before."""
+        """``on_growth`` is called whenever the result set may hold more bytes than before. ``signal`` and ``since`` are those of the
+        ``Lookup``."""
         self._render = render
         self._on_growth = on_growth
         self._signal = signal
@@ -132,32 +138,32 @@ class ResultSet:
         self.changed = 0
         """Index at which ``body`` last changed."""
         self.index = 0
-        """Index to give out: ``changed``, or a later one that is known to name the same response."""
+        """The index for clients: ``changed``, or a later one that is known to identify the same response."""
         self.views_index = 0
         self._lost_index = 0
-        """Highest index that this answer may have had in an earlier history."""
+        """Highest index that this response may have had in an earlier history."""
         self.encoded_responses: dict[Variant, EncodedResponse] = {}
-        """Responses made of ``body`` and ``index``; emptied whenever one of these changes. ``keep`` adds to them."""
+        """Encoded responses built from ``body`` and ``index``; emptied whenever one of these changes. ``keep`` adds to them."""
         self.compressed_bodies: dict[bool, bytes] = {}
         """``body`` compressed, by whether it is indented. ``keep_compressed`` adds to it."""
         self.in_progress: asyncio.Future[None] | None = None
-        """Set while the response is rendered in slices, and done at the end of that."""
+        """A future that exists while the response is rendered in time slices, and completes afterwards."""
         self._pretty: bytes | None = None
         self.key_bytes = 0
-        """Size of what the read asks for, if that is long."""
+        """The size of the cache key, if it is long."""
         self.period = 0
-        """The last one in which it was asked for."""
+        """The last period of ``UNUSED_S`` in which this result set was requested."""
 
     def refresh(self, views: Sequence[View]) -> ResultSet:
         """Brings body and index up to date with the views. Costs next to nothing if the views are unchanged."""
         return self if self.is_current(views) else self.update(versions_of(views), lambda: self._render(views), views)
 
     def update(self, versions: Versions, render: Callable[[], bytes], views: Sequence[View] = ()) -> ResultSet:
-        """Takes over the response of views that had these versions, unless it is older than the present answer. ``views`` are for
-        ``signal`` and ``since``."""
+        """Stores the response that ``render`` returns for views with these ``versions``, unless it is older than the current one. Assigns a
+        new index if it has changed. ``views`` is passed to ``_signal`` and ``_since``."""
         pairs = list(zip(versions, self._versions, strict=False))
         if pairs and any(now[1] < before[1] if now[0] == before[0] else now[2] < before[2] for now, before in pairs):
-            return self  # the views were released, or newer ones were seen since: a response never goes back
+            return self  # the views were released, or newer ones were seen since: a response never regresses
         is_new_history = bool(pairs) and any(now[0] != before[0] for now, before in pairs)
         if is_new_history:
             self._lost_index = max(self._lost_index, self.views_index, self.index)
@@ -185,18 +191,18 @@ class ResultSet:
         return tuple(map(_version, views)) == self._versions
 
     def was_made_of(self, views: Sequence[View]) -> bool:
-        """Whether this is an earlier answer of these views, and they took no new snapshot since."""
+        """Whether the body was rendered from an earlier state of these views, and they have loaded no new snapshot since."""
         return [loads for _, _, loads in self._versions] == [view.loads for view in views]
 
     def is_as_new_as(self, wanted: Versions) -> bool:
-        """Whether the body is present, and made of these versions of the views or later ones."""
+        """Whether the body is present, and rendered from these versions of the views or later ones."""
         if self._digest is not None:
             return False
         pairs = zip(self._versions, wanted, strict=False)
         return len(self._versions) == len(wanted) and all(own[0] == other[0] and own[1] >= other[1] for own, other in pairs)
 
     def is_due(self, index: int) -> bool:
-        """Whether a client that has ``index`` must be answered now. Call this when the request arrives, and after each ``refresh`` while
+        """Whether a client that has ``index`` must get a response now. Call this when the request arrives, and after each ``refresh`` while
         the client waits.
 
         A client with an index beyond that of the views waits until the views reach it, unless the index is of an earlier history.
@@ -217,7 +223,7 @@ class ResultSet:
         self.encoded_responses.clear()
 
     def formatted_body(self, pretty: bool) -> bytes:
-        """The body, indented if ``pretty``."""
+        """Returns the body, indented if ``pretty``."""
         if not pretty:
             return self.body
         if self._pretty is None:
@@ -226,12 +232,12 @@ class ResultSet:
         return self._pretty
 
     def keep(self, variant: Variant, response: EncodedResponse) -> None:
-        """Keeps a response that was made of this answer."""
+        """Caches an encoded response that was built from the current body."""
         self.encoded_responses[variant] = response
         self._on_growth(self)
 
     def keep_compressed(self, pretty: bool, body: bytes) -> None:
-        """Keeps the compressed form of ``formatted_body(pretty)``."""
+        """Caches the compressed form of ``formatted_body(pretty)``."""
         self.compressed_bodies[pretty] = body
         self._on_growth(self)
 
@@ -251,7 +257,7 @@ class ResultSet:
         return self._digest is not None
 
     def drop_body(self) -> None:
-        """Drops the bytes. Indexes stay exact: length and hash still tell whether the response changes."""
+        """Drops the bytes. Indexes stay exact: length and hash still show whether the response changes."""
         if self._digest is None:
             self._digest = _digest_of(self.body)
             self._versions = tuple((history, index, NO_LOAD) for history, index, _ in self._versions)
@@ -261,7 +267,8 @@ class ResultSet:
 
 
 def _digest_of(body: bytes) -> tuple[int, int]:
-    """Length and hash. Python hashes bytes with a random key of this process, so nobody can construct other bytes with the same hash."""
+    """Returns the length and hash. Python hashes bytes with a random key of this process, so nobody can construct other bytes with the same
+    hash."""
     return len(body), hash(body)
 
 
@@ -283,14 +290,14 @@ class ResultSets:
         return len(self._sets)
 
     def has_answered(self, key: Hashable) -> bool:
-        """Whether the read has given out an index, which may be lower than that of its topics."""
+        """Whether the read has returned an index to a client, which may be lower than that of its topics."""
         found = self._sets.get(key)
         return found is not None and found.index > 0
 
     def get(
         self, key: Hashable, render: Callable[[Sequence[View]], bytes], signal: Signal = None, since: Signal = None, key_bytes: int = 0
     ) -> ResultSet:
-        """The result set of ``key``; created if there is none. ``key_bytes`` is about how much memory the key takes."""
+        """Returns the result set for ``key``, and creates it if necessary. ``key_bytes`` is the approximate memory that the key takes."""
         found = self._sets.get(key)
         if found is None:
             found = self._sets[key] = ResultSet(render, self._on_growth, signal, since)
@@ -307,7 +314,7 @@ class ResultSets:
         return found
 
     def forget_unused(self) -> None:
-        """Ends a period. Call it every ``UNUSED_S``."""
+        """Starts a new period, and evicts the result sets that have been unused for too long. Call it every ``UNUSED_S``."""
         self._period += 1
         for key in [key for key, results in self._sets.items() if self._period - results.period > UNUSED_PERIODS]:
             self._forget(key)
@@ -323,14 +330,14 @@ class ResultSets:
     def _on_growth(self, results: ResultSet) -> None:
         if len(results.body) >= SHARED_BYTES:
             self._share(results)
-        size = results.kept_bytes + results.key_bytes  # one that was forgotten gets here too, while its request lasts
+        size = results.kept_bytes + results.key_bytes  # an evicted result set also gets here, while its request lasts
         self._kept_bytes += size - self._kept.pop(results, 0)
         self._kept[results] = size
         while self._kept_bytes > self.max_bytes and len(self._kept) > 1:
             self._drop_body(next(iter(self._kept)))
 
     def _share(self, results: ResultSet) -> None:
-        """Replaces the bytes of a response by those of the last equal one."""
+        """Makes a result set share its bytes with the last one that has an equal response."""
         twin = self._by_length.get(len(results.body), results)
         if twin is not results and twin.body == results.body:
             results.body = twin.body

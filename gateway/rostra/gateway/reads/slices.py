@@ -1,8 +1,8 @@
-"""Renders slow answers in slices of a millisecond, because nothing may block the loop for more than 10 ms.
+"""Renders slow responses in time slices of a millisecond, because nothing may block the event loop for more than 10 ms.
 
-Slow answers are filters over thousands of records, and long lists that were not rendered before. Such a response is made from the views as
-they were at its start. It serves only requests that arrived before its start; later requests wait for the next one. Shorter
-answers are rendered in one piece, and wait for their turn if there are many (``rostra.common.loop.time_slices``).
+Slow responses are filters over thousands of records, and long lists that have not been rendered before. Such a response is rendered from
+the views as they were when rendering started. It serves only requests that arrived before then; later ones wait for the next rendering.
+Shorter responses are rendered in one step, but if there are many, each waits for its turn (``rostra.common.loop.time_slices``).
 """
 
 from __future__ import annotations
@@ -18,37 +18,37 @@ from rostra.gateway.reads.resultsets import versions_of
 from rostra.views.view import View
 
 LARGE: Final = 500
-"""Largest number of entries that are filtered or rendered without a break: some milliseconds at most."""
+"""Maximum number of entries that are filtered or rendered without yielding to the event loop. This takes a few milliseconds at most."""
 LARGE_JOIN: Final = 10_000
-"""Largest number of rendered entries that are selected and joined without a break: some tens of milliseconds."""
+"""Maximum number of already rendered entries that are selected and joined without yielding. This takes some tens of milliseconds."""
 SMALL: Final = 32
-"""Largest number of entries that are rendered without waiting for a turn."""
+"""Maximum number of entries that are rendered without waiting for a turn."""
 
 
 def is_quick(read: Read, views: Sequence[View]) -> bool:
-    """Whether the response of these views is present already, or can be rendered without a break."""
+    """Whether the response for these views is already cached, or can be rendered without yielding to the event loop."""
     if read.results.is_current(views) or (size := sum(map(len, views))) <= LARGE:
         return True
     return size <= LARGE_JOIN and _is_light(read) and read.results.was_made_of(views)
 
 
 def has_turn(read: Read, views: Sequence[View]) -> bool:
-    """Whether a response that ``is_quick`` may be rendered in this turn of the loop."""
+    """Whether a response that ``is_quick`` may be rendered in this iteration of the event loop."""
     return read.results.is_current(views) or sum(map(len, views)) <= SMALL or may_begin_request()
 
 
 def can_park(read: Read, views: Sequence[View]) -> bool:
-    """Whether the response can be rendered without a break after each change."""
+    """Whether the response can be rendered without yielding after each change, so that a blocking query needs no task."""
     return _is_light(read) or sum(map(len, views)) <= LARGE
 
 
 def _is_light(read: Read) -> bool:
-    """Whether the response is put together from rendered pieces, so that it takes long only the first time."""
+    """Whether the response only joins JSON fragments that the view caches, so that only its first rendering is slow."""
     return read.match is None and not read.lookup.is_heavy
 
 
 class Slices:
-    """Renders the slow answers of one gateway."""
+    """Renders the slow responses of one gateway."""
 
     async def refreshed(self, read: Read, views: Sequence[View]) -> None:
         """Returns once the response is at least as new as the views are at the time of the call."""
@@ -66,11 +66,12 @@ class Slices:
             await asyncio.shield(results.in_progress)
 
     async def rows(self, read: Read, views: Sequence[View]) -> list[Row]:
-        """The rows that the read selects from these frozen views."""
+        """Returns the rows that the read selects from these frozen views."""
         return [row async for row in in_slices(read.lookup.steps(views, read.match), await begin_request()) if row is not None]
 
     async def index_of(self, read: Read, views: Sequence[View]) -> int:
-        """Returns the index that names the response of these frozen views. The shared result set may be older or newer than they are."""
+        """Returns the index that identifies the response of these frozen views. The shared result set may be older or newer than they
+        are."""
         results = read.results
         if results.is_current(views):
             return results.index

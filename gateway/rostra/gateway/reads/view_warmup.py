@@ -1,4 +1,4 @@
-"""Builds the views of very large lists in the background, while a catalog answers their reads (docs/design/gateway.md#large-lists)."""
+"""Builds the views of very large lists in the background, while the catalog serves their reads (docs/design/gateway.md#large-lists)."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ MAX_LISTS: Final = 4096
 
 class _List(Struct):
     queries: list[int] = []
-    """The hash of the query of each read that a catalog has answered since the last build began."""
+    """The hash of the query of each read that a catalog has served since the last build started."""
     is_building: bool = False
     is_built: bool = False
 
 
 class ViewWarmup:
-    """Tracks very large lists. A build begins after ``READS_PER_VIEW`` reads. With a remote catalog, it also begins when a query is
-    repeated, because the view then takes load off the servers, and serves stale reads during an outage."""
+    """Tracks very large lists. A view is built after ``READS_PER_VIEW`` reads. With a remote catalog, it is also built as soon as a query
+    is repeated, because the view then takes load off the servers, and serves stale reads during an outage."""
 
     def __init__(self, reader: BarrierReader, slices: Slices, *, is_remote: bool) -> None:
         self._reader = reader

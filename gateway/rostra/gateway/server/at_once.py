@@ -1,8 +1,9 @@
-"""Answers a small read from the catalog of this process straight from the bytes of the request (docs/design/gateway.md).
+"""The fast path for *small reads* on a server: serves a key, a service or a node from the catalog in this process, straight from the bytes
+of the request (docs/design/gateway.md).
 
-For a request with known headers, route and query, the steps of a ``Cycle`` would decide the same each time: no rule refuses it, and it has
-this form. So the memo keeps that decision. Only the name, the token and the trace differ. The catalog checks the permissions of each
-request.
+For requests with the same headers, route and query, the normal request steps (``RequestCycle``) always reach the same decision: no rule
+refuses the request, and it uses a certain read template. The ``Memo``, which recognizes such requests, therefore caches that decision. Only
+the name, the token and the trace headers may differ. The catalog still checks the permissions of each request.
 """
 
 from __future__ import annotations
@@ -28,23 +29,24 @@ from rostra.gateway.server.rules import Rules
 
 NOWHERE: Final = -1
 MAX_NAMES: Final = 4096
-"""A full table of names is emptied."""
+"""Maximum number of remembered names. A full set is cleared."""
 
 
 class Decision(Struct, frozen=True):
-    """What headers, route and query decide. A place is that of a header among those whose values may differ, or ``NOWHERE``."""
+    """What the headers, route and query of a request determine. The last three fields are positions of headers in the list of those whose
+    values may vary, or ``NOWHERE``."""
 
     form: Form
     gzip: bool
     secret: str
-    """The token of the request, if it has no place."""
+    """The request's token, unless it is in a varying header."""
     token_place: int
     id_place: int
     parent_place: int
 
 
 class AtOnce:
-    """The short way of one listener. Whatever it does not answer takes the usual steps."""
+    """The fast path of one listener. Requests that it cannot serve take the normal steps."""
 
     def __init__(self, plain: PlainReads, router: Router, guard: Guard, rules: Rules, rates: Rates, log: RequestLog, date: Date) -> None:
         self._plain = plain
@@ -55,11 +57,12 @@ class AtOnce:
         self._log = log
         self._date = date
         self._of_views: set[bytes] = set()
-        """Services and nodes that were read before. A further attempt would only make their repeated reads slower."""
+        """Names of services and nodes that were read before, and are now served from views. Trying the fast path again would only slow them
+        down."""
 
     def decide(self, head: Head, varying: Sequence[str]) -> Decision | None:
-        """The decision for all requests that differ from this one only in the name, and in the values of the ``varying`` headers. None if
-        a rule may refuse some of them, or if no such request has had a form yet."""
+        """Returns the decision for all requests that differ from this one only in the name and in the values of the ``varying`` headers.
+        Returns None if a rule may refuse some of them, or if no such request has produced a template yet."""
         headers, parameters = head.headers, head.parameters
         if parameters is None or self._rules.blocks_paths or is_from_browser(headers) or (form := self._router.form(head)) is None:
             return None
@@ -72,7 +75,7 @@ class AtOnce:
         return Decision(form, gzip, "", token, request_id, parent)
 
     def response(self, decision: Decision, name: bytes, values: Sequence[bytes]) -> bytes:
-        """The whole response, for a connection that stays open. Empty if the request has to take the usual steps."""
+        """Returns the encoded response, for a keep-alive connection. Returns empty bytes if the request must take the normal steps."""
         form = decision.form
         if (name in self._of_views and not isinstance(form, KeyForm)) or self._rates.is_on or self._log.is_enabled() or is_recording():
             return b""
@@ -86,7 +89,7 @@ class AtOnce:
                 response = None if permissions is None else self._plain.name_now(form, name.decode(), secret, permissions)
                 if response is None:
                     self._leave_to_views(name)
-        except Exception:  # the usual steps meet the defect again, and report it
+        except Exception:  # the normal steps hit the bug again, and report it
             return b""
         if response is None or len(response.body) >= LARGE_BYTES:
             return b""

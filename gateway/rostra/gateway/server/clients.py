@@ -1,7 +1,7 @@
 """Counts the connections of each client address, and refuses those above its limits (docs/design/gateway.md#limits).
 
-Each blocking query needs a connection, so the connections of watches have a limit of their own. Only its requests show what a connection
-is used for. So a new one is accepted while its address is within the sum of both limits.
+Each blocking query needs a connection, so connections that are used for watches have a separate limit. A connection's use is known only
+once it sends a request, so a new one is accepted as long as its address is within the sum of both limits.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ TOO_MANY_WATCHES: Final = "Too many blocking queries of this address (limits.htt
 
 
 class Use(IntEnum):
-    """What a connection is used for. The number is its place in the counts of an address."""
+    """What a connection is used for. The value is its position in the counts of an address."""
 
     NEW = 0
     """It has sent no request."""
     ON_TRIAL = 1
-    """It has sent one read while its address was at the limit. A watch begins like this, because it needs an index."""
+    """It has sent one read while its address was at the limit. A watch starts like this, because it first needs an index."""
     ORDINARY = 2
     WATCH = 3
     """It has sent a blocking query. It keeps this use between two queries."""
@@ -50,7 +50,7 @@ class Clients:
             del self._counts[peer]
 
     def use_after(self, head: Head, peer: str, use: Use, limits: Limits) -> Use | str:
-        """Returns the use of a connection that sends this request, and counts it so. If it must be refused, returns the reason."""
+        """Reclassifies a connection that sends this request, and returns its new use. If it must be refused, returns the reason instead."""
         can_wait = head.method == "GET" and head.route is not None and "wait" in head.route.parameters
         waits = can_wait and head.parameters is not None and not head.parameters.isdisjoint(WAITING)
         is_limited, counts = _is_limited(peer, limits), self._counts[peer]
@@ -71,7 +71,7 @@ class Clients:
         return new
 
     def is_surplus(self, peer: str, use: Use, limits: Limits) -> bool:
-        """Whether a connection may stay only if it soon turns out to be a watch."""
+        """Whether a connection exceeds the ordinary limit, and so may stay open only if it soon turns out to be a watch."""
         if use in (Use.ORDINARY, Use.WATCH) or not _is_limited(peer, limits):
             return False
         counts = self._counts[peer]

@@ -1,9 +1,12 @@
-"""The steps of every request after its head is parsed: rules, token, route, answer.
+"""The steps of every request after its head is parsed: rules, token, route, response.
 
-A task can answer every request (``_answer``). But a task costs more than the most frequent requests themselves. So if the permissions of
-the token are known, and the route gives a read of views or a small plain read, the request waits without one.
+Any request can be served in a task (``_answer``). But a task costs more than the most frequent requests themselves. So if the token's
+permissions are already known, two kinds of reads run without one:
 
-A *plain* read gets its records from the catalog instead of a view. Its *form* is what the route and the query decide, for any name.
+- A *view read* is served from the views of this process.
+- A *small read* gets a few records directly from the catalog. Its *template* holds everything that the route and the query determine, and
+  is reused for any name in the path.
+
 docs/design/gateway.md#read-paths lists all paths.
 """
 
@@ -38,19 +41,21 @@ SPAN_METHODS: Final = frozenset({"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", 
 
 
 class Cycle(Reply):
-    """One request and its response. A request with a ``ready`` answer takes no steps."""
+    """One request and its response. If ``ready`` is set, that response is sent, and all steps are skipped."""
 
     ready: HttpResponse | None = None
     streams_body: bool = False
     awaits_continue: bool = False
     excess_bytes: int = 0
+    """The memory that a blocking query with a long head takes beyond the usual; see ``long_queries``."""
     is_from_memo: bool = False
+    """Whether the head was recognized without parsing."""
     is_started: bool = False
     logged: StartedRequest | None = None
     step: Step | None = None
-    """Of a followed request, if it has a span or calls other services."""
+    """The tracing step of a traced request, if it has a span or calls other services."""
     way: str = "route"
-    """What answers: ``view``, ``catalog`` or ``route``."""
+    """What serves the request: ``view``, ``catalog`` or ``route``."""
     _body: bytearray = field(default_factory=bytearray)
     _is_whole: bool = False
     _arrived: asyncio.Event | None = None
@@ -59,7 +64,8 @@ class Cycle(Reply):
     # The body
 
     def take(self, part: bytes, *, is_last: bool = False) -> None:
-        """Takes a part of the body. Drops it if the request is answered already, or is a GET, which may wait for minutes."""
+        """Buffers a part of the body. Drops it if the response has already started, or if the request is a GET, which may block for
+        minutes."""
         if part and not self.has_begun and self.head.method != "GET":
             self._body += part
         self._is_whole = is_last
@@ -88,8 +94,8 @@ class Cycle(Reply):
     # The steps
 
     def start(self) -> None:
-        """Called when it is the turn of this request, and again when its body is complete. Takes the steps once they can begin. No
-        GET needs its body."""
+        """Runs the request's steps once they can start. Called when this request is next on its connection, and again when its body is
+        complete. A GET does not wait for its body."""
         head, route, protocol = self.head, self.head.route, self._protocol
         if self.is_started or not (self._is_whole or self.streams_body or head.method == "GET" or self.ready is not None):
             return
@@ -116,10 +122,11 @@ class Cycle(Reply):
             self.fail(error)
 
     def _answer_unchanged(self, route: Route, version: object) -> None:
-        """Sends the last response, if neither its source nor the token's permissions have changed."""
+        """Resends the route's last response if neither its ``version`` nor the token's permissions have changed. Otherwise runs the
+        handler."""
         listener = self.listener
         request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
-        is_plain = self.connection is KEEPS and not (self.trace and is_recording())  # a recorded trace shows the service
+        is_plain = self.connection is KEEPS and not (self.trace and is_recording())  # a recorded trace must show the call to the service
         if request is None or not is_plain or (key := response_key(self.head, request.secret)) is None:
             self.answer_in_task()
         elif response := listener.last_responses.find(key, (version, request.permissions)):
@@ -152,8 +159,8 @@ class Cycle(Reply):
         return True
 
     def _read_in_form(self, form: Form) -> bool:
-        """Skips the steps by which an earlier request has found the form. The guard has nothing to refuse: the permissions of a read only
-        hide records, or are decided by the catalog."""
+        """Serves a read with the template of an earlier request, and skips the steps that produced it. Returns False if that is not
+        possible. No permission check is needed here: a read's permissions only hide records, or are checked by the catalog."""
         guard, head = self.listener.guard, self.head
         assert head.parameters is not None
         secret = guard.secret_in(head.parameters, head.headers)
@@ -198,7 +205,7 @@ class Cycle(Reply):
         return self.step
 
     def answer_in_task(self, *, may_block: bool = True) -> None:
-        """Takes the steps after the rules in a task. Also for a read that could not be answered without one."""
+        """Runs the steps after the rules in a task. This is also the fallback for a read that could not be served without one."""
         self.send_later(partial(self._answer, may_block=may_block))
 
     async def _answer(self, *, may_block: bool) -> HttpResponse | StreamedResponse:
@@ -212,18 +219,18 @@ class Cycle(Reply):
             request = replace(request, stream=self._parts())
         return await listener.guard.act_for(head.route, request, partial(listener.router.answer, head, may_block=may_block))
 
-    # The end
+    # Completion
 
     def _on_error(self, response: HttpResponse) -> None:
         log_refused_write(self.listener.refusal_log, self.head, self._body, self._protocol.peer, response)
 
     @property
     def has_no_end(self) -> bool:
-        """Whether the request is parked or has a streamed response."""
+        """Whether the request is a waiting blocking query or has a streamed response."""
         return self.is_stream or (self._view_read is not None and self._view_read.is_parked)
 
     def end_step(self, start: bytes) -> None:
-        """``start`` is the beginning of the response; empty if the client has left before its end."""
+        """Finishes the tracing step. ``start`` is the start of the response, or empty if the client left before it was complete."""
         assert self.step is not None
         head = self.head
         if self.step.span is None:
@@ -253,6 +260,7 @@ class Cycle(Reply):
         self.release()
 
     def release(self) -> None:
-        """Called at the end. Drops the rest of the body, and breaks a reference cycle, so that nothing waits for the garbage collector."""
+        """Called when the request is finished. Drops the rest of the body, and breaks a reference cycle, so that nothing waits for the
+        garbage collector."""
         self._body.clear()
         self._view_read = None

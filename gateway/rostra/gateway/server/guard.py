@@ -1,6 +1,7 @@
-"""Finds what the token of a request may do, and asks for the permissions that its endpoint always needs.
+"""Resolves the token of a request, and checks the permissions that its route always needs.
 
-Permissions on names that only the body or a record has are decided where the record is: in the catalog, and in the agent for its own state.
+Permissions on names that occur only in the body or in a record are checked where the record is: in the catalog, or in the agent for its own
+state.
 """
 
 from __future__ import annotations
@@ -22,12 +23,13 @@ from rostra.views.access.callers import EVERYBODY, Callers, TokenPermissions
 T = TypeVar("T")
 
 DECIDED_LATER: Final = frozenset({Resource.KEY, Resource.KEYRING})
-"""The catalog knows the exact name of a key. A refusal about the keyring has a form of its own."""
+"""Resources that the guard does not check. Only the catalog knows the exact name of a key, and keyring errors have their own format."""
 
 
 class Guard:
-    """``default_token`` returns the token of requests that have none. Without ``callers``, every token may do everything here, and only the
-    catalog decides. A request for another datacenter has the permissions that its token has there: tokens are not shared."""
+    """Authorizes requests. ``default_token`` returns the token for requests that have none. ``callers`` resolves tokens to permissions;
+    without it, the guard allows everything, and only the catalog decides. A request for another datacenter gets the permissions that its
+    token has there, because tokens are not shared."""
 
     def __init__(
         self,
@@ -49,23 +51,25 @@ class Guard:
 
     @property
     def is_on(self) -> bool:
-        """Whether this process looks tokens up. It changes when the catalog says so."""
+        """Whether this process enforces ACLs. The catalog can change that at run time."""
         return self.is_configured if self._callers is None else self._callers.is_on
 
     def secret_of(self, request: Request) -> str:
         return self.secret_in(request.parameters, request.headers)
 
     def secret_in(self, parameters: Parameters, headers: Mapping[str, str]) -> str:
-        """The secret that a request acts for. Without access control, a text that cannot be passed on counts as no token."""
+        """Returns the secret of the request's token, or the default token. Without access control, a malformed secret counts as no
+        token."""
         secret = token_in(parameters, headers) or self.default_token()
         return secret if not secret or self.is_on or is_secret(secret) else ""
 
     def permissions_now(self, secret: str) -> TokenPermissions | None:
-        """The permissions of a token in this datacenter; None if they must be looked up first."""
+        """Returns the cached permissions of a token in this datacenter, or None if they must be looked up first."""
         return EVERYBODY if self._callers is None else self._callers.permissions_now(secret)
 
     def admit_now(self, route: Route, request: Request) -> Request | None:
-        """The request with its token and permissions. None if these must be looked up first. Raises as ``_admit`` does."""
+        """Checks the request without waiting, and returns it with its token and permissions. Returns None if these must be looked up first.
+        Raises as ``_admit`` does."""
         secret = self.secret_of(request)
         if not secret and not self.is_on:
             return request
@@ -75,8 +79,8 @@ class Guard:
         return None if permissions is None else self._admit(request, needed, secret, permissions)
 
     async def act_for(self, route: Route, request: Request, work: Callable[[Request], Awaitable[T]]) -> T:
-        """Lets the present task act for the token of the request, and returns what ``work`` makes of the admitted request. If the
-        permissions change before a read has its result, it is admitted and begun again. Raises ``PermissionDenied`` also for an unknown
+        """Sets the request's token for the current task, checks the request, and returns the result of ``work`` for it. If the permissions
+        change before a read has its result, the read is checked and started again. Raises ``PermissionDenied`` also for an unknown
         token."""
         secret = self.secret_of(request)
         TOKEN.set(secret)
@@ -99,7 +103,8 @@ class Guard:
         return await (callers.while_current(secret, attempt) if route.method == "GET" else attempt(await callers.permissions(secret)))
 
     def _callers_for(self, route: Route, request: Request) -> Callers | None:
-        """Who knows the permissions of the request's token: the datacenter that it asks, if the endpoint can ask another one."""
+        """Returns the token resolver for the datacenter that the request names, if the route supports ``?dc``, and otherwise the local
+        one."""
         named = request.parameters.get("dc") if "dc" in request.parameters else ""
         elsewhere = other_datacenter(named, self._datacenter) if named and "dc" in route.parameters else ""
         if not elsewhere or self._callers is None or self._datacenters is None:
@@ -112,7 +117,7 @@ class Guard:
             raise no_path(error) from error
 
     def _admit(self, request: Request, needed: Sequence[Right], secret: str, permissions: TokenPermissions) -> Request:
-        """Raises ``PermissionDenied`` if the token lacks a right that the endpoint always needs."""
+        """Raises ``PermissionDenied`` if the token lacks a permission that the endpoint always needs."""
         for right in needed:
             if right.hides or right.either or right.on is On.ELSEWHERE or right.resource in DECIDED_LATER:
                 continue

@@ -1,6 +1,7 @@
-"""The last responses of routes that have a ``version``, such as the member list.
+"""Caches the last responses of routes that have a ``version`` function, such as the member list. A response is reused while the version
+stays the same.
 
-A response is reused only within the second of its ``Date`` header. So a service that hangs, and counts no changes, is still noticed.
+It is reused only within the second of its ``Date`` header. So a service that hangs, and no longer updates its version, is still noticed.
 """
 
 from __future__ import annotations
@@ -12,11 +13,11 @@ from rostra.gateway.http.response import KEEPS, LENGTH, Date, Header, HttpRespon
 
 MAX_BYTES: Final = 16 << 20
 KEY_BYTES: Final = 8192
-"""Counted for the URL, the token and the headers of each entry."""
+"""Estimated memory for the URL, the token and the headers of each entry."""
 
 
 class LastResponses:
-    """Encoded responses for connections that stay open. ``headers`` are added to each."""
+    """Encoded responses for keep-alive connections. ``headers`` are added to each."""
 
     def __init__(self, date: Date, headers: tuple[Header, ...]) -> None:
         self._date = date
@@ -37,7 +38,7 @@ class LastResponses:
         return response
 
     def keep(self, key: object, version: object, response: HttpResponse) -> None:
-        """``version`` must have been read before the response was requested."""
+        """Caches a response. ``version`` must have been read before the response was requested."""
         self._size += len(response.body) + KEY_BYTES
         if self._size <= MAX_BYTES:
             start = encode_head(response.status, (*response.headers, *self._headers), self._second, LENGTH % len(response.body), KEEPS)

@@ -1,4 +1,5 @@
-"""The HTTP listener: the state that all connections share, and their orderly end."""
+"""The HTTP listener: the state that all connections share, the periodic check of their timeouts (the *sweep*), and their graceful
+shutdown."""
 
 from __future__ import annotations
 
@@ -35,10 +36,11 @@ from rostra.views.barriers import Barrier
 
 SWEEP_S: Final = 1.0
 QUERIES_IN_A_TURN: Final = 4
-"""Blocking queries that begin in one turn of the loop. Each takes a part of a millisecond, and thousands may arrive in the same instant."""
+"""Maximum number of blocking queries that start in one iteration of the event loop. Each takes a fraction of a millisecond, and thousands
+may arrive together."""
 SWEEP_AT_ONCE: Final = 1000
 HAND_OVER_S: Final = 1.0
-"""In place of ``drain_s``, if another gateway serves the port meanwhile."""
+"""Replaces ``drain_s`` if another gateway has taken over the port."""
 STOP_S: Final = 5.0
 """How long responses in progress may take when the listener closes."""
 
@@ -61,7 +63,7 @@ class Member(Protocol):
 
 
 class HttpListener:
-    """All connections and their shared state. ``stop`` lets answers in progress finish within ``STOP_S``."""
+    """All connections and their shared state. ``stop`` lets responses in progress finish within ``STOP_S``."""
 
     def __init__(
         self,
@@ -92,18 +94,18 @@ class HttpListener:
         self.parking = Parking(reads, self.spawn)
         self.bursts = TurnLimit(QUERIES_IN_A_TURN)
         self.excess_bytes = 0
-        """Of all blocking queries in progress; see ``long_queries``."""
+        """The extra memory of all blocking queries with long heads; see ``long_queries``."""
         self.request_log = RequestLog()
         self.refusal_log = RefusalLog()
         at_once = AtOnce(self.plain_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
         self.memo = Memo(self.router.head, None if near is None else at_once)
         self.answered = dict.fromkeys(metrics.WAYS, 0)
-        """Requests answered in each way since the last sweep, which adds them to the metrics."""
+        """Requests served on each read path since the last sweep, which adds them to the metrics."""
         self.traffic = traffic or Traffic()
         self.tally = self.traffic.tally
         self._drain_s = settings.drain_s
         self.is_closing = False
-        """Whether each further answer closes its connection."""
+        """Whether each further response closes its connection."""
         self._awaited: set[Member] = set()
         self._all_gone = asyncio.Event()
         self._connections: set[Member] = set()
@@ -117,11 +119,11 @@ class HttpListener:
         return len(self._connections)
 
     def cached_response(self, read: Read, barrier: Barrier | None = None) -> bytes:
-        """The whole response, for a connection that stays open, if it needs no waiting; else empty bytes."""
+        """Returns the encoded response for a keep-alive connection if it needs no waiting, and otherwise empty bytes."""
         return self.reads.cached_response(read, barrier, self.date.now(), self.rules.headers)
 
     def at_end_of_turn(self, step: Callable[[], None]) -> None:
-        """Calls ``step`` after the requests of this turn of the event loop are read. All steps share one callback."""
+        """Calls ``step`` after all requests of this event loop iteration have been read. All deferred callbacks share one ``call_soon``."""
         if not self._steps:
             asyncio.get_running_loop().call_soon(self._end_turn)
         self._steps.append(step)
@@ -157,15 +159,15 @@ class HttpListener:
         self.clients.remove(connection.peer, connection.use)
 
     def forget_unused(self) -> None:
-        """Empties the tables that hold secrets and permissions of tokens, which may be deleted by now. So each read that is still in use
-        asks for its result set again."""
+        """Clears the caches that hold secrets and permissions, because their tokens may have been deleted. Each read that is still in use
+        then requests its result set again, which marks that as used."""
         self.memo.clear()
         self.last_responses.clear()
         self.router.forget()
         self.reads.results.forget_unused()
 
     def sweep(self) -> None:
-        """Ends connections that were too long in one state. Called about once a second while there are connections."""
+        """Closes connections that have timed out. Called about once a second while there are connections."""
         self._sweep_some(list(self._connections))
 
     def _sweep_some(self, connections: list[Member]) -> None:
@@ -201,12 +203,15 @@ class HttpListener:
                 await asyncio.wait_for(self._all_gone.wait(), timeout_s)
 
     async def stop(self, *, has_successor: bool = False) -> None:
-        """Closes all connections. For ``drain_s``, requests on keep-alive connections are still answered, with ``Connection: close``,
-        because a request that is on its way would otherwise be lost. Then answers in progress may finish within ``STOP_S``,
-        and all other requests get an error.
-        ``has_successor``: another gateway serves the port, so blocking queries are answered too, and their clients ask that one."""
+        """Closes all connections. For ``drain_s``, requests on keep-alive connections are still served, with ``Connection: close``, because
+        a request in flight would otherwise be lost. Then responses in progress get ``STOP_S`` to finish, and all other requests get an
+        error.
+
+        With ``has_successor``, another gateway has taken over the port. Blocking queries then get a normal response too, and their clients
+        continue at that gateway.
+        """
         self.is_closing = True
-        # No request is on its way behind a blocking query. The port is already closed, so each needless wait prolongs a restart.
+        # No request is in flight behind a blocking query. The port is already closed, so each needless wait prolongs a restart.
         may_send = [each for each in self._connections if not each.has_blocking_query()]
         await self._await_end(may_send, HAND_OVER_S if has_successor else self._drain_s)
         busy = [each for each in tuple(self._connections) if (each.hand_over() if has_successor else each.finish())]

@@ -1,11 +1,11 @@
-"""Recognizes requests without the parser, because a client sends the same bytes again and again. It saves the parsing, and for small
-reads at a server also the further steps (``at_once``).
+"""Recognizes known requests without the HTTP parser, because a client sends nearly the same bytes again and again.
 
-Only the parser adds headers, and only of requests that arrive in one piece on a connection that stays open. A request is recognized if it
-arrives in one piece too, and its request line has the plainest form.
+This saves the parsing. For small reads on a server, it also saves the further request steps (``AtOnce``). The memo learns headers only from
+requests that the parser has accepted, and that arrived in one piece on a keep-alive connection. It recognizes a request only if that also
+arrives in one piece, with a request line of the simplest form.
 
-The token and the values of the headers for tracing may differ. A client that changes other headers would pay for each miss, and push
-out what others repeat. So a connection with several misses in a row seldom uses the memo, until it has a hit again.
+The token and the tracing headers may vary between requests. A client that varies other headers would pay for each miss, and evict what
+other clients repeat. So after several misses in a row, a connection rarely uses the memo until it has a hit again.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ T = TypeVar("T")
 MAX_HEAD_BYTES: Final = 2048
 """Longer heads are always parsed."""
 MAX_HEADS: Final = 1024
-"""A full table is emptied."""
+"""Maximum number of entries in each table. A full table is cleared."""
 MISSES: Final = 8
-"""After this many misses in a row, only each ``TRY_EVERY``-th request of a connection is looked up and remembered."""
+"""After this many misses in a row, only every ``TRY_EVERY``-th request of a connection is looked up and remembered."""
 TRY_EVERY: Final = 32
 UNUSUAL: Final = frozenset({"transfer-encoding", "expect", "upgrade"})
 """Requests with these headers are always parsed."""
@@ -36,9 +36,9 @@ UNUSUAL: Final = frozenset({"transfer-encoding", "expect", "upgrade"})
 _LINE: Final = re.compile(rb"(?:GET|PUT|DELETE) /[A-Za-z0-9/._~!$&'()*+,;=:@-]*(?:\?[A-Za-z0-9/._~!$&'()*+,;=:@%-]*)? HTTP/1\.1")
 _VARYING: Final = re.compile(rb"\r\n((?i:traceparent|tracestate|x-request-id|x-consul-token)): ([!-~]+)(?=\r\n)")
 _NAME: Final = rb"(?:[\w:@-][\w.:@-]*/)*(?:[\w:@-][\w.:@-]*)?"
-"""It needs no decoding, and has no empty segment or one that begins with a dot."""
+"""A name that needs no decoding, and has no segment that is empty or starts with a dot."""
 _SMALL_READ: Final = re.compile(rb"GET (/v1/(?:kv|(?:health|catalog)/[a-z-]+)/)(%b)(\?[!-~]*)? HTTP/1\.1" % _NAME)
-"""Route, name and query."""
+"""The request line of a small read. The groups are the route, the name and the query."""
 
 
 class _Headers(Struct):
@@ -46,23 +46,23 @@ class _Headers(Struct):
 
     by_name: Mapping[str, str]
     length: int
-    """Of the body."""
     varying: Sequence[str] = ()
-    """The names of those whose values may differ, in order."""
+    """The names of the headers whose values may vary, in order."""
 
 
 class Memo:
-    """The memo of one listener. ``make_head`` gets method, target and headers. Without ``at_once``, it only saves the parser."""
+    """The memo of one listener. ``make_head`` takes a method, a target and headers. Without ``at_once``, the memo saves only the
+    parsing."""
 
     def __init__(self, make_head: Callable[[str, bytes, Mapping[str, str]], Head], at_once: AtOnce | None = None) -> None:
         self._make_head = make_head
         self._at_once = at_once
         self._headers: dict[bytes | tuple[bytes, ...], _Headers] = {}
-        """By their bytes, or by their pieces around varying values."""
+        """Known headers, keyed by their bytes, or by the pieces between their varying values."""
         self._heads: dict[bytes, Head] = {}
         """Whole requests without a body. Blocking queries are left out, because their index changes."""
         self._decisions: dict[tuple[object, ...], Decision] = {}
-        """By the key of the headers, the route and the query."""
+        """The fast path's decisions, keyed by headers, route and query."""
 
     def clear(self) -> None:
         self._headers.clear()
@@ -70,8 +70,8 @@ class Memo:
         self._decisions.clear()
 
     def find(self, data: bytes, *, may_response: bool = False) -> tuple[Head, bytes] | bytes | None:
-        """Head and body, if ``data`` is one whole request with known headers. With ``may_response``, the response instead if there is one
-        at once."""
+        """Returns the head and body if ``data`` is one whole request with known headers, and otherwise None. With ``may_response``, returns
+        the encoded response instead if the fast path can produce it."""
         if len(data) <= MAX_HEAD_BYTES and (head := self._heads.get(data)) is not None:
             return head, b""
         line, end = _ends(data)
@@ -94,7 +94,7 @@ class Memo:
         head = self._make_head(method.decode(), target, headers)
         if small and self._at_once and not decision and isinstance(key, tuple) and (decision := self._at_once.decide(head, known.varying)):
             _keep(self._decisions, (key, small[1], small[3]), decision)
-        is_of_keys = small and small[1] == KEYS  # the short way is quicker than a known head
+        is_of_keys = small and small[1] == KEYS  # the fast path is quicker than a cached head
         if not (known.length or is_of_keys or b"index=" in head.query) and known.varying in ((), (TOKEN_KEY,)):
             _keep(self._heads, data, head)
         return head, data[end:]
@@ -110,7 +110,7 @@ class Memo:
         block = data[line:end]
         pieces = _VARYING.split(block)
         names = [name.lower() for name in pieces[1::3]]
-        if all(block.lower().count(b"\n%b:" % name) == 1 for name in names):  # else the first counts
+        if all(block.lower().count(b"\n%b:" % name) == 1 for name in names):  # for a repeated header, the first one counts
             del pieces[2::3]
             _keep(self._headers, tuple(pieces), _Headers(headers, length, tuple(map(bytes.decode, names))))
         else:
@@ -118,7 +118,7 @@ class Memo:
 
 
 def _ends(data: bytes) -> tuple[int, int]:
-    """Where the request line and the head end. Both are 0 if the head is incomplete or too long."""
+    """Returns where the request line and the head end. Both are 0 if the head is incomplete or too long."""
     blank = data.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES)
     return (0, 0) if blank < 0 else (data.find(b"\r\n"), blank + 4)
 

@@ -1,8 +1,11 @@
-"""Small reads without a view or a task: keys, short lists of keys, and the first reads of a service or node (docs/architecture.md).
+"""Serves *small reads* without a view or a task: keys, short lists of keys, and the first reads of a service or node
+(docs/architecture.md).
 
-The catalog selects the records with the permissions of the token, and the form of the read translates them. A catalog in this process that
-is fresh enough answers within the call. Otherwise the read takes one exchange: a name is a question of the hub, which keeps the response
-for an outage, and the keys of one turn of the event loop share a call. A task takes over what is large or refused.
+The catalog selects the records with the token's permissions, and the read's *template*, which holds its route and query options, renders
+them. If the catalog is in this process and fresh enough, this is a synchronous call. Otherwise it takes one round trip. A service or node
+is then a one-shot read of the hub, which keeps the result for an outage. The key reads of one event loop iteration share one call.
+
+Reads that turn out to be large, or are denied, fall back to a task.
 """
 
 from __future__ import annotations
@@ -40,16 +43,16 @@ from rostra.views.reader import Reading
 from rostra.views.reads.topic_resolver import is_node_id
 
 MAX_KEYS: Final = 1024
-"""Keys in one call."""
+"""Maximum number of keys in one call."""
 MAX_KEY_BYTES: Final = 512 * 1024
-"""Bytes of all keys and tokens in one call."""
+"""Maximum bytes of all keys and tokens in one call."""
 MAX_VIEWED_KEYS: Final = 2048
 VIEWED_BYTES: Final = 2048
-"""A larger key with its value gets no view."""
+"""A key that is larger than this, including its value, gets no view."""
 
 
 class Asker(Protocol):
-    """The cycle of a request."""
+    """The part of a request's ``RequestCycle`` that this module uses."""
 
     head: Head
     is_gone: bool
@@ -71,10 +74,11 @@ class _Asked(Struct, frozen=True):
 
 
 _Question: TypeAlias = tuple[bytes | KeyPrefix, str]
-"""What is asked for, and the token."""
+"""The requested key or prefix, and the token."""
 _Batch: TypeAlias = dict[_Question, list[_Asked]]
 _Line: TypeAlias = tuple[Consistency, bool]
-"""The consistency of a batch, and whether it has lists. Keys do not wait behind lists."""
+"""Identifies a queue of batches by its consistency and whether it has lists. Lists have their own queues, so that single keys do not wait
+behind them."""
 
 
 class PlainReads:
@@ -94,12 +98,12 @@ class PlainReads:
         self._near = near
         self._spawn = spawn
         self._filling: dict[_Line, _Batch] = {}
-        """The next batch of each line that has a call in progress."""
+        """The next batch of each queue that has a call in progress."""
         self._read_hint = read_hint
         self._reads_of: dict[object, int] = {}
 
     def begin(self, cycle: Asker, form: Form, secret: str, permissions: TokenPermissions) -> bool:
-        """Answers a request, now or later. Returns False, and does nothing, if it needs a view or a task. Raises ``PermissionDenied``."""
+        """Serves a request, now or later. Returns False, and does nothing, if it needs a view or a task. Raises ``PermissionDenied``."""
         if isinstance(form, KeyForm):
             return self._read_keys(cycle, form, secret, permissions)
         return self._read_name(cycle, form, secret, permissions)
@@ -107,8 +111,8 @@ class PlainReads:
     # A service or node
 
     def name_now(self, form: NameForm, name: str, secret: str, permissions: TokenPermissions) -> HttpResponse | None:
-        """The response to the first read of a name, if the catalog of this process can give it within the call. A stale read is left to the
-        views: they may lag, and it never goes back."""
+        """Returns the response to the first read of a service or node, if the catalog in this process can serve it synchronously. A stale
+        read is left to the views: they may lag behind the catalog, and a later read must not return an older state."""
         near, first_reads = self._near, self._reads.first_reads
         topic = Topic(form.kind, name, permissions.visible.get(form.kind, ""))
         if (
@@ -139,7 +143,8 @@ class PlainReads:
         return response is not None
 
     def _is_plain(self, form: NameForm, topic: Topic, permissions: TokenPermissions) -> bool:
-        """False if views have answered this read: their index may be below that of the topic, and an index never falls."""
+        """Whether the read may be served without a view. Not if the views have served it before: their index may be below that of the
+        topic, and an index must never decrease."""
         if not 0 < len(topic.name) <= LONGEST_NAME or (form.kind is TopicKind.NODE and is_node_id(topic.name)):
             return False
         return not isinstance(permissions, RecoveryPermissions) and not self._reads.results.has_answered(
@@ -172,7 +177,8 @@ class PlainReads:
     # Keys
 
     def is_repeated(self, head: Head, form: KeyForm) -> bool:
-        """Whether to read a key from a view. As for a service, its third read does, but only while a barrier needs no message."""
+        """Whether to read a key from a view. As for a service, that starts with its third read, but only while a barrier (the check that
+        the view is up to date) needs no message to a server."""
         if not self._reads_of or form.is_list or form.consistency is not Consistency.DEFAULT:
             return False
         return self._reads_of.get(plain_key(head.raw_path), 0) >= 2 and self._read_hint() is not None
@@ -186,7 +192,7 @@ class PlainReads:
                 self._reads_of[key] = reads + 1
 
     def keys_now(self, form: KeyForm, name: bytes, secret: str) -> HttpResponse | None:
-        """The response, if the catalog of this process can give it within the call."""
+        """Returns the response if the catalog in this process can serve it synchronously, and otherwise None."""
         near = self._near
         if near is None or (form.is_list and not may_begin_request()) or (contact := near.fresh_now(form.consistency)) is None:
             return None
@@ -204,7 +210,7 @@ class PlainReads:
         if self._near is not None and not needs_span and (response := self.keys_now(form, name, secret)) is not None:
             cycle.send(response)
             return True
-        if permissions is not EVERYBODY:  # so a refusal needs no server
+        if permissions is not EVERYBODY:  # check here, so that a denied read needs no server
             if not form.is_list:
                 permissions.caller.require(Resource.KEY, Level.READ, rule_name(name))
             elif not permissions.caller.permissions[Resource.KEY].allows_all(rule_prefix(name), Level.READ):
@@ -217,8 +223,8 @@ class PlainReads:
         return True
 
     async def _ask(self, line: _Line) -> None:
-        """Asks until the batch is answered, and then for the reads that came meanwhile. A call begins after its reads have arrived, so
-        its response is fresh enough for each of them."""
+        """Calls the catalog until the batch is served, and then continues with the reads that arrived meanwhile. A call starts after its
+        reads have arrived, so its response is fresh enough for each of them."""
         batch: _Batch = {}
         try:
             while batch or self._filling[line]:
@@ -232,9 +238,9 @@ class PlainReads:
                 if line == (Consistency.DEFAULT, False) and self._read_hint():
                     self._count_reads(wanted, found)
                 await _answer(batch, questions, found)
-                await asyncio.sleep(0)  # pipelined requests join at once, and would hold the loop
+                await asyncio.sleep(0)  # pipelined requests join immediately, and would block the event loop
         except Exception as error:
-            # Requests that came meanwhile would meet the same error, after the same time again.
+            # Requests that arrived meanwhile would hit the same error, after the same delay.
             for asked in chain(*batch.values(), *self._filling.pop(line).values()):
                 asked.cycle.fail(error)
         else:
@@ -242,7 +248,7 @@ class PlainReads:
 
 
 async def _answer(batch: _Batch, questions: Sequence[_Question], found: FoundKeys) -> None:
-    """Answers the reads for which the catalog has a result, and removes them from ``batch``."""
+    """Serves the reads for which the catalog has a result, and removes them from ``batch``."""
     for question, result in zip(questions, found.keys, strict=False):
         for asked in batch.pop(question):
             cycle = asked.cycle
@@ -255,12 +261,12 @@ async def _answer(batch: _Batch, questions: Sequence[_Question], found: FoundKey
                     cycle.answer_in_task()
                 else:
                     cycle.send(asked.form.answer(question[0], result, found.contact))
-            except Exception as error:  # a defect affects only the request that met it, not the others in the batch
+            except Exception as error:  # a bug affects only the request that hit it, not the others in the batch
                 cycle.fail(error)
 
 
 def _first(batch: _Batch) -> list[_Question]:
-    """The questions for the next call: at least one, and as many as it takes."""
+    """Returns the queries for the next call: as many as its limits allow, but at least one."""
     questions, size = list(islice(batch, MAX_KEYS)), 0
     for number, (key, secret) in enumerate(questions):
         size += len(secret) + (len(key) if isinstance(key, bytes) else len(key.prefix) + len(key.separator))

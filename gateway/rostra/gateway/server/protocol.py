@@ -1,7 +1,7 @@
-"""One HTTP connection: it parses requests, applies the limits, and starts the ``Cycle`` of each request in its turn.
+"""One HTTP connection. It parses requests, applies the limits, and runs the ``RequestCycle`` of each request, one after another.
 
-Answers are sent in the order of the requests. While a client does not read what it was sent, none of its further requests is read or
-started.
+Responses are sent in the order of the requests. While a client does not read what it was sent, none of its further requests is read or
+started. The listener's *memo* recognizes repeated requests without the parser, and its *sweep* checks the timeouts once a second.
 """
 
 from __future__ import annotations
@@ -32,24 +32,25 @@ from rostra.gateway.server.request_log import started
 from rostra.gateway.server.router import Head, is_blocking
 
 MAX_HELD_BYTES: Final = 4096
-"""A longer blocking query never waits for its turn."""
+"""Blocking queries are deferred during a burst, but only if they are at most this long."""
 MESSAGE_SLACK_BYTES: Final = 64 * 1024
 """Bytes that the framing of a chunked body may add."""
 STILL_SENDING: Final = frozenset({"header_bytes", "body_bytes"})
-"""Reasons for a refusal after which most clients go on sending."""
+"""The reasons for a refusal after which most clients keep sending."""
 LINGER_S: Final = 1.0
-"""How long the socket stays open after such a refusal; what arrives is dropped. If a packet met a closed socket, the client would lose the
+"""How long the socket stays open after such a refusal; what arrives is dropped. If a packet hit a closed socket, the client would lose the
 response before it reads it (RFC 9112 section 9.6)."""
 HALF_OPEN_S: Final = 10.0
-"""How long a client that has closed its sending side is still answered. A download that is in progress may take longer."""
+"""How long a client that has closed its sending side is still served. A download that is in progress may take longer."""
 CLOSE_S: Final = 30.0
 """How long a closing connection with nothing left to send waits for the client's TLS ``close_notify``."""
 BEGINNING: Final = b"HTTP/1.1 "
 PROBE_S: Final = 0.005
 """Time between the first two bytes of a probe. It doubles with each further one."""
 STOPS: Final = text_response(500, "The agent is stopping, so no catalog answers")
-"""Consul's Go library and Patroni retry after 500, but not after 503: Vault would give up its lock. The last three words tell
-``rostra.client``, also in its released versions, that the request had no effect and can be repeated."""
+"""The response during shutdown. Consul's Go library and Patroni retry after a 500, but not after a 503, with which Vault would give up its
+lock. ``rostra.client``, including its released versions, recognizes by the last three words that the request had no effect and can be
+retried."""
 STOPS_IN_WRITE: Final = text_response(500, "The agent is stopping; the write may or may not have been applied")
 NO_QUEUE: Final[deque[Cycle]] = deque(maxlen=0)
 """Shared by all connections without a queued request, because a deque takes most of a KiB."""
@@ -58,7 +59,7 @@ NO_QUEUE: Final[deque[Cycle]] = deque(maxlen=0)
 class HttpProtocol(asyncio.Protocol):
     """One connection. ``listener`` is shared by all connections.
 
-    A parked blocking query consists of this object and little else. So parts that most connections never need are created on demand.
+    A waiting blocking query consists of this object and little else. So parts that most connections never need are created on demand.
     """
 
     transport: asyncio.Transport
@@ -78,7 +79,7 @@ class HttpProtocol(asyncio.Protocol):
         self._quiet_since = 0.0
         self._is_read_paused = False
         self._writable: asyncio.Event | None = None
-        """Exists while the client has too much to read."""
+        """Exists while the write buffer is full, and is set when it has drained."""
         self._is_sending = False
         """True from a write until a sweep finds that everything was sent."""
         self._progress: SendProgress | None = None
@@ -90,12 +91,12 @@ class HttpProtocol(asyncio.Protocol):
         self._excess_bytes = 0
         self._is_starting = False
         self._sent_ahead = 0
-        """Bytes of the current answer that were sent before it was known."""
+        """Bytes of the current response that ``_probe`` has sent before the response was known."""
         self._due = b""
-        """A response that waits for the end of the turn."""
+        """A response that is written at the end of this event loop iteration."""
         # The request that is being received
         self._held = b""
-        """A blocking query that waits for its turn, not yet parsed."""
+        """The bytes of a blocking query that is deferred during a burst, not yet parsed."""
         self._parser: httptools.HttpRequestParser | None = None
         self._in_message = self._in_line = False
         self._receiving: Cycle | None = None
@@ -108,11 +109,11 @@ class HttpProtocol(asyncio.Protocol):
         self._body_limit: BodyLimit | None = None
         """None if the handler reads the body as a stream."""
         self._misses = 0
-        """Requests in a row that the memo has not answered."""
+        """Requests in a row that the memo has not recognized."""
         self._timed_since = 0.0
         """When the current request arrived, if it is in the sample of latencies."""
         self._parsed: list[Head | None] = []
-        """The heads in the present chunk; None for one that the memo must not have."""
+        """The heads parsed from the current chunk. An entry is None for a head that the memo must not store."""
 
     # The connection
 
@@ -140,7 +141,7 @@ class HttpProtocol(asyncio.Protocol):
         return self._current is not None and is_blocking(self._current.head)
 
     def finish(self) -> bool:
-        """Ends the connection. Returns True if it ends only after the response that a handler is making."""
+        """Closes the connection. Returns True if it stays open until a running handler has responded."""
         self._take_held()
         current = self._current
         if current is None or not current.is_started or current.is_stream or current.way != "route":
@@ -150,7 +151,8 @@ class HttpProtocol(asyncio.Protocol):
         return True
 
     def give_up(self) -> None:
-        """Ends the connection now, because the listener closes. The current request gets an error, unless its response has begun."""
+        """Closes the connection now, because the listener is stopping. The current request gets an error, unless its response has
+        started."""
         current = self._current
         if current is not None and not self.transport.is_closing():
             metrics.REFUSED.labels("stopping").inc()
@@ -162,7 +164,7 @@ class HttpProtocol(asyncio.Protocol):
         self.close()
 
     def hand_over(self) -> bool:
-        """As ``finish``, but every request gets its response. A blocking query gets it now, as if its time were up."""
+        """Like ``finish``, but every request gets its response. A blocking query gets it now, as if it had timed out."""
         self._take_held()
         current = self._current
         if current is None or current.is_stream:
@@ -183,7 +185,8 @@ class HttpProtocol(asyncio.Protocol):
     # Bytes in
 
     def data_received(self, data: bytes) -> None:
-        """What looks like a blocking query may wait for its turn. A wrong guess changes only the order among connections."""
+        """Processes received bytes. Data that resembles a blocking query may be deferred during a burst. A wrong guess changes only the
+        order among connections."""
         if self._held:
             self._take_held()
         if b"index=" in data and data.startswith(b"GET ") and len(data) <= MAX_HELD_BYTES and not self._in_message:
@@ -232,7 +235,8 @@ class HttpProtocol(asyncio.Protocol):
             self._refuse(refusal.why, refusal.status, refusal.text, refusal.headers)
 
     def _parse(self, data: bytes, *, remembers: bool) -> None:
-        """Raises ``Refused``. ``remembers``: ``data`` begins a request, and the memo may have its headers."""
+        """Feeds ``data`` to the parser. Raises ``Refused``. With ``remembers``, ``data`` starts a request, and the memo may store its
+        headers."""
         begins_message = not self._in_message
         self._misses += begins_message
         self._message_bytes += len(data)
@@ -267,8 +271,8 @@ class HttpProtocol(asyncio.Protocol):
                 raise error.__context__ if isinstance(error.__context__, Refused) else bad_request(str(error)) from None
 
     def eof_received(self) -> bool:
-        """The client sends no more, but may still read. Requests in progress are answered, unless the current one is parked or has a
-        streamed response other than a download: such a client is mostly gone permanently."""
+        """Handles a client that sends no more, but may still read. Requests in progress are served, unless the current one is a waiting
+        blocking query or a streamed response other than a download: such a client has usually gone away."""
         self._take_held()
         self._write_due()
         current = self._current
@@ -287,8 +291,8 @@ class HttpProtocol(asyncio.Protocol):
             self.close()
 
     def _probe(self, cycle: Cycle) -> None:
-        """Finds out whether anybody waits for the response to a read, by sending the bytes that every response begins with one by one. A
-        client that is gone resets the connection after the first, so the next fails and the read is cancelled."""
+        """Detects whether the client still waits for the response to a read, by sending the bytes that every response starts with, one at a
+        time. A client that is gone resets the connection after the first byte, so the next write fails, and the read is cancelled."""
         if cycle is self._current and not cycle.has_begun and self._sent_ahead < len(BEGINNING) and not self.transport.is_closing():
             self.transport.write(BEGINNING[self._sent_ahead : self._sent_ahead + 1])
             asyncio.get_running_loop().call_later(PROBE_S * 2**self._sent_ahead, self._probe, cycle)
@@ -312,8 +316,8 @@ class HttpProtocol(asyncio.Protocol):
             raise self._body_limit.refusal(self._message_bytes)
 
     def _refuse(self, why: str, status: int, text: str, headers: Mapping[str, str] | None = None) -> None:
-        """Refuses the request that is being received, and ends the connection. Earlier requests are answered first. The connection closes
-        without the refusal if the current request is parked or has a streamed response, or if the response to this one has begun.
+        """Refuses the request that is being received, and closes the connection. Earlier requests get their responses first. The connection
+        closes without sending the refusal if the current request may run indefinitely, or if the response to this one has started.
         ``headers`` are those of a request that has no cycle yet."""
         if self._is_deaf:
             return
@@ -327,7 +331,7 @@ class HttpProtocol(asyncio.Protocol):
         self._begin(Cycle(self, self.listener, head, CLOSES, ready=text_response(status, text)))
 
     def _drop_unfinished(self) -> bool:
-        """Drops the request that is still being received. Returns False if its response has begun."""
+        """Drops the request that is still being received. Returns False if its response has started."""
         unfinished = self._receiving
         if unfinished is None:
             return True
@@ -371,7 +375,7 @@ class HttpProtocol(asyncio.Protocol):
         check_head(version, lines, headers)
         waits, is_old = "expect" in headers and awaits_continue(version, lines, headers), version == "1.0"
         connection = CLOSES if self.listener.is_closing or not parser.should_keep_alive() else KEEPS_OLD if is_old else KEEPS
-        if url == b"*" and method == "OPTIONS":  # asks about the server as a whole (RFC 9110 section 9.3.7)
+        if url == b"*" and method == "OPTIONS":  # concerns the server as a whole (RFC 9110 section 9.3.7)
             self._body_limit = BodyLimit(self.listener.limits.body_bytes)
             cycle = Cycle(self, self.listener, Head(method, url, headers), connection, ready=HttpResponse(200, ()))
         else:
@@ -394,7 +398,7 @@ class HttpProtocol(asyncio.Protocol):
             self.adjust_reading()
 
     def on_message_complete(self) -> None:
-        if (cycle := self._receiving) is None:  # it asks for an upgrade, and is parsed again
+        if (cycle := self._receiving) is None:  # it requests an upgrade, and is parsed again
             return
         self._in_message, self._receiving, self._message_bytes = False, None, 0
         cycle.take(b"", is_last=True)
@@ -410,8 +414,8 @@ class HttpProtocol(asyncio.Protocol):
     # Requests in order
 
     def _open(self, head: Head, connection: bytes, *, is_old: bool = False, waits: bool = False) -> Cycle:
-        """The cycle of a head, after the checks that need no body. Raises ``Refused`` if the body will be too long, or the client has
-        too many connections. ``waits``: the client sends the body only after ``100 Continue``."""
+        """Creates the cycle for a head, after the checks that need no body. Raises ``Refused`` if the body will be too long, or if the
+        client has too many connections. With ``waits``, the client sends the body only after ``100 Continue``."""
         listener, route = self.listener, head.route
         may_wait = head.parameters and not head.parameters.isdisjoint(WAITING)
         if (may_wait or self.use is not Use.ORDINARY) and self.use is not Use.WATCH:
@@ -479,7 +483,8 @@ class HttpProtocol(asyncio.Protocol):
         self.adjust_reading()
 
     def adjust_reading(self) -> None:
-        """Reads from the client only while no request waits for its turn, and neither side is behind."""
+        """Pauses reading from the client while a request is queued, the write buffer is full, or a handler lags behind a streamed body.
+        Otherwise resumes it."""
         pauses = bool(self._queue) or self._writable is not None or (self._receiving is not None and self._receiving.is_full)
         if pauses != self._is_read_paused and not self.transport.is_closing():
             self._is_read_paused = pauses
@@ -488,7 +493,7 @@ class HttpProtocol(asyncio.Protocol):
     # Bytes out
 
     def write(self, data: bytes | memoryview) -> None:
-        """Sends the next bytes of the current answer."""
+        """Sends the next bytes of the current response."""
         if self._sent_ahead:
             data, self._sent_ahead = data[self._sent_ahead :], 0
         if not self.transport.is_closing():
@@ -496,21 +501,22 @@ class HttpProtocol(asyncio.Protocol):
             self.transport.write(data)
 
     def _write_due(self) -> None:
-        """The responses of a turn are sent one right after the other. Sent singly, each would have to wake its client."""
+        """Writes the deferred response. The responses of one event loop iteration are sent back to back; sent one by one, each would have
+        to wake its client."""
         due, self._due = self._due, b""
         if due and not self.transport.is_closing():
             self._is_sending = True
             self.transport.write(due)
 
     async def drain(self) -> None:
-        """Waits while the client has too much to read."""
+        """Waits while the write buffer is full."""
         if self._writable is not None:
             await self._writable.wait()
         elif self.transport.is_closing():
-            await asyncio.sleep(0)  # lets the loop report the end, which cancels the stream
+            await asyncio.sleep(0)  # lets the loop report the disconnect, which cancels the stream
 
     def on_answered(self, start: bytes) -> None:
-        """The current cycle calls this after its last byte. ``start`` is the beginning of its response."""
+        """The current cycle calls this after its last byte. ``start`` is the first bytes of its response."""
         done, self._current = self._current, None
         if done is None:  # the connection is lost
             return
@@ -566,8 +572,8 @@ class HttpProtocol(asyncio.Protocol):
         self._advance()
 
     def sweep(self, now: float) -> None:
-        """Ends the connection if it has been in one state for longer than the limit of that state. Called about once a second. The time in
-        which the client waits for this process does not count."""
+        """Closes the connection if it has been in one state for longer than the limit of that state. Called about once a second. The time
+        in which the client waits for this process does not count."""
         limits = self.listener.limits
         is_blocked = self._writable is not None or self.transport.is_closing()
         if is_blocked or self._is_sending:
@@ -582,7 +588,7 @@ class HttpProtocol(asyncio.Protocol):
         elif self._current is None:
             limit_s, ended = limits.idle_timeout_s, ("idle_timeout", 0, "")
             if self.listener.clients.is_surplus(self.peer, self.use, limits):
-                # Without a 429, which would seem to answer the next request.
+                # Without a 429, which would be mistaken for the response to the next request.
                 limit_s, ended = min(limit_s, limits.header_timeout_s), ("connections", 0, "")
             if self._is_active:
                 self._quiet_since, self._is_active = now, False
@@ -610,7 +616,7 @@ class HttpProtocol(asyncio.Protocol):
             self._is_active = True
 
     def _time_out(self, why: str, status: int, text: str) -> None:
-        if self.transport.is_closing() or has_unread_bytes(self.transport):  # the process has not had its turn to read them
+        if self.transport.is_closing() or has_unread_bytes(self.transport):  # this process was too busy to read them
             self._quiet_since = 0.0
         elif status:
             self._refuse(why, status, text)

@@ -22,7 +22,7 @@ EVENTS: Final = {
     "/v1/agent/check/fail/{check}": HEARTBEAT,
     "/v1/agent/check/update/{check}": HEARTBEAT,
 }
-"""By the path of the route."""
+"""The log event for each route path."""
 _INVALID: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
 

@@ -1,4 +1,4 @@
-"""Sends the response to one request: whole, or as a stream that is as fast as the client reads."""
+"""Sends the response to one request: whole, or as a stream at the pace at which the client reads."""
 
 from __future__ import annotations
 
@@ -30,7 +30,6 @@ from rostra.gateway.server.router import Head
 log = logging.getLogger("rostra.gateway.http")
 
 LINE_BYTES: Final = 128
-"""No status line is longer."""
 
 
 class Connection(Protocol):
@@ -51,11 +50,11 @@ class Connection(Protocol):
 
 
 class ClientGone(Exception):
-    """The connection ended while a handler read the body."""
+    """The connection was closed while a handler read the body."""
 
 
 class Reply(Struct, eq=False):
-    """The response to the request with ``head``. ``connection`` is its ``Connection`` header. ``is_old``: the client speaks HTTP/1.0."""
+    """Writes the response to the request with ``head``. ``connection`` is the response's ``Connection`` header."""
 
     _protocol: Connection
     listener: HttpListener
@@ -64,27 +63,29 @@ class Reply(Struct, eq=False):
     is_old: bool = False
     has_begun: bool = False
     is_stream: bool = False
-    """Whether the response is being sent in parts, so that it may have no end."""
+    """Whether the response is being sent in parts, so that it may run indefinitely."""
     is_download: bool = False
     """Whether that stream is the finite response to a GET, such as a snapshot or a large list."""
     is_gone: bool = False
+    """Whether the client has disconnected."""
     trace: str = ""
-    """Of a followed request. Its ID is added to the response last, because many requests share the bytes of one answer."""
+    """The trace context of a traced request. Its ID is added to the response last, because many requests share the bytes of one
+    response."""
     _task: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:
-        """Without the fields: the event loop logs it if a callback fails, and a request may have a token."""
+        """Omits the fields: the event loop logs this text if a callback fails, and a request may contain a token."""
         return f"<{self.head.method} request>"
 
     def cancel(self) -> None:
-        """The client is gone. A read is cancelled; a write that has begun runs to its end."""
+        """Called when the client disconnects. A read is cancelled, but a write that has started runs to completion."""
         self.is_gone = True
         task, self._task = self._task, None  # breaks a reference cycle: a cancelled task holds its frames, which hold this object
         if task is not None and (self.head.method == "GET" or self.is_stream):
             task.cancel()
 
     def send_later(self, make: Callable[[], Awaitable[HttpResponse | StreamedResponse]]) -> None:
-        """Sends the response that a task makes."""
+        """Runs ``make`` in a task, and sends the response that it returns."""
         self._task = self.listener.spawn(self._send_made(make))
 
     async def _send_made(self, make: Callable[[], Awaitable[HttpResponse | StreamedResponse]]) -> None:
@@ -100,8 +101,8 @@ class Reply(Struct, eq=False):
             self.fail(error)
 
     def fail(self, error: Exception) -> None:
-        """Answers with a ``RostraError``; any other exception is logged and becomes 500. If the response has begun, the connection ends
-        instead: an incomplete answer must not look complete."""
+        """Sends a ``RostraError`` as an error response. Any other exception is logged, and becomes a 500. If the response has already
+        started, the connection is closed instead, so that an incomplete response does not look complete."""
         if not isinstance(error, RostraError):
             fields = {"method": self.head.method, "path": without_secrets(self.head.path), **log_fields(self.trace)}
             log.error("request failed", exc_info=error, extra=fields)
@@ -164,7 +165,7 @@ class Reply(Struct, eq=False):
                 await self._send_chunks(response)
         finally:
             if isinstance(response.chunks, AsyncGenerator):
-                await response.chunks.aclose()  # else what it holds is free only after the next garbage collection
+                await response.chunks.aclose()  # otherwise its resources are freed only at the next garbage collection
         self._protocol.on_answered(start)
 
     async def _send_chunks(self, response: StreamedResponse) -> None:

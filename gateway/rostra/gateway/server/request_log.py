@@ -1,4 +1,4 @@
-"""The request log at level debug: one line for each answered request, like that of Consul's agent."""
+"""The request log at level debug: one line for each completed request, like that of Consul's agent."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ FINISHED: Final = FrequentEvent(
     logging.getLogger("rostra.gateway.http"), "request finished", "method", "url", "from", "status", "latency_ms"
 )
 _SECRET_IN_PATH: Final = re.compile(r"(?i)(/acl/+(?:token|info|destroy|clone)/+)(?!self(?:[?/]|\Z))[^/?]+")
-"""Old clients name a token by its secret, and people confuse the secret with the accessor ID."""
+"""Matches a token in a path. Old clients identify a token by its secret, and people confuse the secret with the accessor ID."""
 _SECRET_IN_QUERY: Final = re.compile(r"(?i)([?&;](?=[^=&;?]*?(?:token|secret|passw|note|%))[^=&;?]*=|[?&]filter=(?=[^&?]*?secret))[^&]*")
-"""Also parameters that are misspelled, and so have no effect. ``note`` is the output of a check."""
+"""Matches secrets in a query, also in misspelled parameters that have no effect. ``note`` is the output of a check."""
 
 
 class StartedRequest(NamedTuple):
@@ -31,19 +31,20 @@ class StartedRequest(NamedTuple):
 
 
 def started(method: str, url: bytes) -> StartedRequest:
-    """Records a request that begins now."""
+    """Records a request that starts now."""
     return StartedRequest(method, url, time.perf_counter())
 
 
 class RequestLog:
-    """The answered requests of one listener. The event loop sends answers at the end of a turn, so their lines are made in the next one."""
+    """Logs the completed requests of one listener. Responses are sent at the end of an event loop iteration, so their lines are formatted
+    in the next one."""
 
     def __init__(self) -> None:
         self._answered: list[tuple[StartedRequest, bytes, tuple[str, int] | None, float, str]] = []
         self.is_enabled = FINISHED.is_enabled
 
     def add(self, request: StartedRequest, head: bytes, client: tuple[str, int] | None, trace: str = "") -> None:
-        """Logs a request whose response was written. ``head`` is the beginning of the response."""
+        """Logs a request whose response was written. ``head`` is the first bytes of the response."""
         if not self._answered:
             asyncio.get_running_loop().call_soon(self._write)
         self._answered.append((request, head, client, time.perf_counter(), trace))
@@ -64,7 +65,7 @@ class RequestLog:
 
 
 def without_secrets(target: str) -> str:
-    """The path and query of a request, for the log."""
+    """Returns the path and query of a request with secrets hidden, for the log."""
     if "=" in target:
         target = _SECRET_IN_QUERY.sub(rf"\1{HIDDEN}", target)
     return _SECRET_IN_PATH.sub(rf"\1{HIDDEN}", target)

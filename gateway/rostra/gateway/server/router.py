@@ -1,4 +1,8 @@
-"""Finds the route of a request and runs it. Also answers the paths that have none: the console, redirects and errors."""
+"""Finds the route of a request and runs it. Also handles the paths without a route: the console, redirects and errors.
+
+The router caches two things for later requests: the *prepared read* for each URL, and the read *template* for each route and query, which
+applies to any name in the path.
+"""
 
 from __future__ import annotations
 
@@ -34,11 +38,11 @@ _BEFORE_KEYS: Final = (KEYS, b"/v1/kv-history/", b"/v1/operator/kv-history/")
 QUEUED: Final = ("/v1/kv/", "/v1/txn", "/v1/catalog/register", "/v1/catalog/deregister", "/v1/session/create", "/v1/session/destroy/")
 """Writes to these paths use the write queue, like their gRPC counterparts (``rostra.common.listener.rated_methods``)."""
 MAX_PREPARED: Final = MAX_RESULT_SETS
-"""A full table of prepared reads is emptied."""
+"""Maximum number of prepared reads. A full table is cleared."""
 MAX_PREPARED_BYTES: Final = 2048
-"""The read of a request is not kept if its URL and its ``READ_HEADERS`` are longer."""
+"""The read of a request is not cached if its URL and its ``READ_HEADERS`` are longer."""
 READ_HEADERS: Final = frozenset({"accept-encoding", "x-consul-namespace", "x-consul-partition"})
-"""All headers that ``Route.read`` may look at."""
+"""All headers that ``Route.read`` may use."""
 
 
 class Head(Struct, frozen=True):
@@ -52,12 +56,12 @@ class Head(Struct, frozen=True):
     path: str = ""
     query: bytes = b""
     parameters: Parameters | None = None
-    """None if the query is invalid. Only a route refuses that."""
+    """None if the query is invalid. That is an error only for a request that has a route."""
     route: Route | None = None
     tail: str = ""
 
     def request(self, body: bytes, client: str) -> Request:
-        """The request with this head. Raises 400 if the query is invalid."""
+        """Returns the request with this head. Raises 400 if the query is invalid."""
         parameters = Parameters(self.query.decode("latin-1")) if self.parameters is None else self.parameters
         return Request(self.method, self.path, self.tail, parameters, self.headers, body, client, self.raw_path)
 
@@ -70,7 +74,7 @@ class Router:
         self.forms: dict[tuple[object, ...], Form] = {}
         self._key_reads: dict[tuple[object, ...], Read | None] = {}
         self._targets: dict[bytes, Head] = {}
-        """The heads of targets without a name or a query. There is at most one for each route."""
+        """Cached heads for request targets that have no name and no query. There is at most one for each route."""
         self._table = table
         self._reads = reads
         self._writes = writes
@@ -83,7 +87,7 @@ class Router:
         )
 
     def head(self, method: str, url: bytes, headers: Mapping[str, str]) -> Head:
-        """Takes the target apart, and finds its route. Raises ``Refused`` for an invalid target, or if the route cannot be loaded."""
+        """Parses the request target, and finds its route. Raises ``Refused`` for an invalid target, or if the route cannot be loaded."""
         if (known := self._targets.get(url)) is not None and known.method == method:
             return replace(known, headers=headers)
         raw_path, query = split_target(url)
@@ -103,24 +107,24 @@ class Router:
         return head
 
     def without_blocking(self, head: Head) -> Head | None:
-        """The head of the same request that waits for no change. None if it is not a blocking query."""
+        """Returns the head of the same request without its blocking parameters, or None if it is not a blocking query."""
         if not is_blocking(head):
             return None
         kept = [part for part in head.query.split(b"&") if not _makes_wait(part)]
         return self.head("GET", head.raw_path + b"?" + b"&".join(kept), head.headers)
 
     def form(self, head: Head) -> Form | None:
-        """The form that an earlier request with this route and query had."""
+        """Returns the template of an earlier request with this route and query, or None."""
         if head.route is None:
             return None
         return self.forms.get((head.route.path, head.query, _varying(head.headers)))
 
     def known_read(self, head: Head, permissions: TokenPermissions) -> Read | None:
-        """The read that an earlier request for this URL has prepared."""
+        """Returns the read that an earlier request for this URL has prepared, or None."""
         return self.prepared.get(_place(head, permissions))
 
     def key_read(self, head: Head, secret: str, permissions: TokenPermissions) -> Read | None:
-        """The read of one key from its view. Raises ``PermissionDenied``."""
+        """Returns the prepared read of one key from its view. Raises ``PermissionDenied``."""
         place = _place(head, permissions)
         if place not in self._key_reads and head.route is not None and head.route.read_view is not None:
             if len(self._key_reads) >= MAX_PREPARED:
@@ -129,8 +133,11 @@ class Router:
         return self._key_reads.get(place)
 
     def prepare(self, head: Head, request: Request) -> Read | KeyForm | None:
-        """The read of an admitted request; None if it needs the handler of its route. Equal requests share it, if they have the same
-        permissions, or see the same and the route permits it. Notes its form for requests with other names."""
+        """Returns the prepared read for an authorized request, or None if it needs its route's handler.
+
+        Equal requests share the read if they have the same permissions, or if their tokens see the same records and the route permits
+        sharing. Also caches the read's template, for requests with other names.
+        """
         if head.route is None or head.route.read is None:
             return None
         place = _place(head, request.permissions)
@@ -154,7 +161,7 @@ class Router:
         self._key_reads.clear()
 
     def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[HttpResponse | StreamedResponse]:
-        """The response of the route to an admitted request. Raises ``RostraError``."""
+        """Runs the route of an authorized request, and returns its response. Raises ``RostraError``."""
         assert head.route is not None
         if head.route.is_trivial and not head.query:  # with ?dc, it calls a server
             return head.route.handle(request)
@@ -181,7 +188,7 @@ class Router:
         return await (self._reads.answer(read, may_block=may_block) if isinstance(read, Read) else head.route.handle(request))
 
     async def answer_without_route(self, head: Head) -> HttpResponse | StreamedResponse | None:
-        """The response that needs neither a token nor a route. None if the route of the head must answer."""
+        """Returns a response that needs neither a token nor a route. Returns None if the head's route must serve the request."""
         page: HttpResponse | StreamedResponse | None = None
         if head.raw_path == b"/" or (head.raw_path + b"/").startswith(self._console_path):
             page = await self._console.answer(head.method, head.raw_path, head.query, head.headers)
@@ -200,7 +207,7 @@ class Router:
         return text_response(405, f"method {head.method} not allowed", (allowed,))
 
     async def _ask(self, path: str, query: str) -> HttpResponse | StreamedResponse | None:
-        """The response to a GET without a token. None if the path is not served. Raises ``RostraError``."""
+        """Serves a GET without a token, for the console's initial data. Returns None if the path is not served. Raises ``RostraError``."""
         head = self.head("GET", f"{path}?{query}".encode("latin-1"), {})
         if head.route is None or self._rules.is_blocked(path):
             return None
@@ -217,14 +224,16 @@ def _place(head: Head, permissions: TokenPermissions) -> tuple[bytes, object, tu
 
 
 def response_key(head: Head, secret: str) -> object:
-    """Identifies the requests that can share a last response. None if this one is too long, or may concern another datacenter."""
+    """Returns the key under which requests share a cached response. Returns None if this request is too long, or may concern another
+    datacenter."""
     varying = _varying(head.headers)
     size = len(head.url) + len(secret) + sum(map(len, filter(None, varying)))
     return None if head.parameters is None or "dc" in head.parameters or size > MAX_PREPARED_BYTES else (head.url, secret, varying)
 
 
 def is_redirected(raw_path: bytes) -> bool:
-    """Whether the path is not clean. Behind ``/v1/kv/`` and its like, everything is the name of a key, even ``//`` and ``..``."""
+    """Whether the path has empty or dot segments. After ``/v1/kv/`` and similar prefixes, everything is part of a key, even ``//`` and
+    ``..``."""
     return not raw_path.startswith(_BEFORE_KEYS) and clean_path(raw_path) != raw_path
 
 
@@ -238,7 +247,7 @@ def _to_clean_path(head: Head) -> HttpResponse:
 
 
 def _moved(head: Head, path: str) -> HttpResponse:
-    """A redirect to ``path``, which is escaped. Only the response to a GET has a text, as in Consul."""
+    """Returns a redirect to the escaped ``path``. Only the response to a GET has a text, as in Consul."""
     location = path + (f"?{head.query.decode('latin-1')}" if head.query else "")
     where: Header = (b"Location", location.encode("latin-1", "replace"))
     if head.method != "GET":

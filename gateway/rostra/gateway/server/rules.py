@@ -1,4 +1,4 @@
-"""Checks of every request that come before its token, and the headers of every response."""
+"""The checks that every request passes before its token is examined, and the headers that every response gets."""
 
 from __future__ import annotations
 
@@ -30,9 +30,12 @@ class Rules:
     def refusal(
         self, method: str, path: str, client: str, headers: Mapping[str, str], *, is_tls: bool, is_question: bool = False
     ) -> HttpResponse | None:
-        """403 for a blocked endpoint, a write from an address that may not write, or a request that a web page may not make; else None.
-        DNS over HTTPS is exempt from the last two, because browsers send these requests themselves. Web pages may ask a question as
-        they may read."""
+        """Returns a 403 for a blocked endpoint, a write from an address that may not write, or a request that a web page may not make.
+        Otherwise returns None.
+
+        DNS over HTTPS is exempt from the last two, because browsers send these requests themselves. For web pages, a read-only POST or PUT
+        counts as a read.
+        """
         if self._blocked and self.is_blocked(path):
             return text_response(403, "Endpoint is blocked by agent configuration")
         if path == dns_over_https.PATH:

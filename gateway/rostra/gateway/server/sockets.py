@@ -29,7 +29,8 @@ REFUSAL: Final = (
 
 
 class Sockets:
-    """``start`` binds the sockets. ``stop`` closes them and the listener. ``on_wait``: as in ``Acceptor``."""
+    """The sockets of one listener. ``start`` binds them, and ``stop`` closes them and the listener. ``on_wait`` is passed to each
+    ``Acceptor``."""
 
     def __init__(
         self,
@@ -106,7 +107,7 @@ class Sockets:
         )
 
     async def stop(self, *, has_successor: bool = False) -> None:
-        """Accepts no more connections, and closes the open ones after their responses. ``has_successor``: as in ``HttpListener.stop``."""
+        """Accepts no more connections, and closes the open ones after their responses. For ``has_successor``, see ``HttpListener.stop``."""
         await self._taken.close()
         is_shared = self._ports.is_shared()
         await asyncio.gather(*(server.finish() for server in self._servers))

@@ -1,4 +1,4 @@
-"""Answers for Consul's endpoints that rostra does not have. They are never 404, which clients interpret as a missing key."""
+"""The responses for Consul's endpoints that rostra does not have. They are never 404, which clients interpret as a missing key."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ UNSERVED: Final = {
     "/v1/operator": "this operator command",
     "/debug/pprof": "Go's runtime profiles",
 }
-"""Path to its feature. An entry also covers the paths below it, except those in the table of routes."""
+"""The missing feature for each path. An entry also covers the paths below it, unless they have a route."""
 
 OF_ACCESS_CONTROL: Final = ("/v1/acl", "/v1/internal/acl", "/v1/agent/token")
 LEGACY: Final = frozenset({"create", "update", "destroy", "info", "clone", "list", "rules"})
@@ -38,7 +38,7 @@ LEGACY: Final = frozenset({"create", "update", "destroy", "info", "clone", "list
 
 
 def unserved_response(path: str, *, has_access_control: bool) -> HttpResponse | None:
-    """The response for a path that is not in the table of routes. None if Consul does not have the path either."""
+    """Returns the response for a path without a route, or None if Consul does not have the path either."""
     if not has_access_control and any(path == each or path.startswith(f"{each}/") for each in OF_ACCESS_CONTROL):
         return text_response(401, "ACL support disabled")
     parts = path.split("/")

@@ -1,4 +1,8 @@
-"""A catalog read that is answered without a task: at once, when a barrier is answered, or when its response changes."""
+"""Serves a read from the views without a task: immediately, after a barrier, or when its response changes.
+
+A *barrier* is the leader's confirmation that the views contain every acknowledged write; stale reads need none. A blocking query is
+*parked*: it waits in ``Parking`` until its response changes or it times out.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,8 @@ from rostra.views.reader import Reading
 
 
 class ViewRead(Struct, eq=False):
-    """``_read`` was prepared for ``_permissions``. If these change, or the read is slow, ``_response_in_task`` takes the request over."""
+    """One request that is served from views. ``_read`` was prepared for ``_permissions``. If these change, or the read is slow,
+    ``_response_in_task`` takes over the request."""
 
     _reply: Reply
     _read: Read
@@ -49,7 +54,7 @@ class ViewRead(Struct, eq=False):
             self.answer_from_views(None)
 
     def leave(self) -> None:
-        """Ends the parking without a response."""
+        """Stops waiting, without sending a response."""
         parked, self._parked = self._parked, None  # breaks a reference cycle, so that neither waits for the garbage collector
         if parked is not None:
             parked.leave()
@@ -87,7 +92,7 @@ class ViewRead(Struct, eq=False):
 
     def reached(self, future: asyncio.Future[Barrier]) -> None:
         """Continues after a barrier that has failed, or if the request shares its response with no other."""
-        if self._may_block:  # thousands may have gathered behind one barrier
+        if self._may_block:  # thousands may be waiting for one barrier
             self._reply.listener.bursts.run(partial(self._go_on, future))
         else:
             self._go_on(future)
@@ -103,7 +108,7 @@ class ViewRead(Struct, eq=False):
             self.answer_from_views(future.result())
 
     def answer_from_views(self, barrier: Barrier | None) -> None:
-        """Answers from the views, parks the request until its response changes, or leaves it to a task."""
+        """Serves the request from the views, parks it until its response changes, or leaves it to a task."""
         if self._reply.is_gone:
             return
         read = self._read
@@ -120,7 +125,7 @@ class ViewRead(Struct, eq=False):
             self._answer(None)
 
     async def _load(self) -> None:
-        """Gets the views, so that the query can be parked. One that stays in a task takes much more memory."""
+        """Loads the views, so that the query can be parked. A query that waits in a task takes much more memory."""
         try:
             reading = await self._reply.listener.reads.reader.read(self._read.topics, self._read.consistency)
             self._loading = None
@@ -134,7 +139,8 @@ class ViewRead(Struct, eq=False):
 
     def _answer(self, reading: Reading | None) -> None:
         read = self._read
-        can_go_on = can_park if self._may_block else has_turn  # a blocking query waits for no turn: it would stay a task, and not be parked
+        # a blocking query must not wait for a time slice, because it would then stay in a task
+        can_go_on = can_park if self._may_block else has_turn
         if reading is None or not is_quick(read, reading.views) or not can_go_on(read, reading.views):
             self._response_in_task(may_block=self._may_block)
         elif self._may_block and not read.results.refresh(reading.views).is_due(read.options.index):
@@ -152,12 +158,13 @@ class ViewRead(Struct, eq=False):
             self._forget = self._permissions.listen(self._permissions_changed)
 
     def _permissions_changed(self) -> None:
-        """Answers a parked request with what the token may see now, or with an error."""
+        """Responds to a parked request with what the token may see now, or with an error."""
         self.leave()
         self._response_in_task(may_block=False)
 
     def _due(self, reading: Reading | None, responses: dict[Read, bytes]) -> None:
-        """Ends the parking: the response changed, or, without a reading, the time is up. Then the read starts once more."""
+        """Called when a parked request wakes. With a ``reading``, its response has changed. Without one, it has timed out, and the read
+        starts again without blocking."""
         self._parked, self._may_block = None, False
         self._forget_permissions()
         if reading is None:
@@ -179,7 +186,7 @@ class ViewRead(Struct, eq=False):
 
 
 class KeyViewRead(ViewRead, eq=False):
-    """A repeated read of one key. Unless its view is fresh and has the key, ``_response_in_task`` asks the catalog as usual."""
+    """A repeated read of one key. Unless its view is up to date and has the key, ``_response_in_task`` queries the catalog as usual."""
 
     def write(self, encoded: bytes) -> None:
         if encoded.startswith(b"HTTP/1.1 200"):

@@ -1,12 +1,12 @@
-"""Access control.
+"""The endpoints of ``/v1/acl``: access control.
 
-``acl``        the endpoints of ``/v1/acl`` for records
-``requests``   from a body to a record; ``records`` is the JSON of records
-``invitations`` invitations for new machines
-``nodes``      the admitted nodes
-``logins``     login and logout
-``questions``  what a token may do, and why
-``templates``  templated policies
+``acl``          policies, roles, tokens, auth methods and binding rules
+``requests``     converts request bodies to records; ``records`` converts records to JSON
+``invitations``  invitations for new machines
+``nodes``        the admitted nodes
+``logins``       login and logout
+``questions``    authorization checks: what a token may do, and why
+``templates``    templated policies
 """
 
 from rostra.common.role_clients.access import AccessClient

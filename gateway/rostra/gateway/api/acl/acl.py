@@ -1,7 +1,7 @@
 """``/v1/acl``: policies, roles, tokens, auth methods and binding rules. https://developer.hashicorp.com/consul/api-docs/acl
 
-These endpoints are in the table only if access control is on. As in Consul, a refused record is answered 500, because provisioning tools
-compare code and text.
+These endpoints exist only if access control is on. As in Consul, a rejected record gets a 500, because provisioning tools compare the
+status and the text.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from rostra.gateway.reads.reads import contact_headers
 T = TypeVar("T")
 
 MAX_WARNINGS: Final = 10
-"""Most warnings in a response."""
+"""Maximum number of warnings in a response."""
 ACL_NOT_FOUND: Final = "ACL not found"
 NAMES: Final = {
     AccessKind.POLICY: "policy ID",
@@ -48,19 +48,19 @@ NAMES: Final = {
 
 
 class AclSubject(Subject):
-    """Endpoints that exist only with access control."""
+    """Base class of the endpoints that exist only with access control."""
 
     def __init__(self, context: Context, acl: AccessClient) -> None:
         super().__init__(context)
         self._acl = acl
 
     def _asked(self, request: Request) -> AccessClient:
-        """The records of the datacenter that the request names."""
+        """Returns the ACL client for the datacenter that the request names."""
         return self._acl.of(self._other(request))
 
 
 class AclEndpoints(AclSubject):
-    """The catalog decides what the token of a request may do."""
+    """The endpoints for ACL records. The catalog authorizes each request by its token."""
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, parameters=("dc",), checks=DEFAULT_PLACE)
@@ -77,7 +77,7 @@ class AclEndpoints(AclSubject):
         ]
 
     def _routes_of(self, kind: AccessKind, name: str, write: Handler, body: type[Body], filters: Sequence[str] = ()) -> Sequence[Route]:
-        """The routes of one kind of record. ``name`` is the name of the ID in the path."""
+        """Returns the routes for one kind of record. ``name`` is the name of the path parameter that holds the ID."""
         route = partial(Route, checks=DEFAULT_PLACE)
         what = kind.name.lower().replace("_", " ")
         one, several = f"{'an' if what.startswith('a') else 'a'} {what}", "policies" if what == "policy" else f"{what}s"
@@ -95,7 +95,7 @@ class AclEndpoints(AclSubject):
         ]  # fmt: skip
 
     async def bootstrap(self, request: Request) -> HttpResponse:
-        """The response also has the secret as ``ID``, for old clients."""
+        """Creates the first management token. The response also has the secret as ``ID``, for old clients."""
         token = await refused_as_in_consul(self._asked(request).bootstrap(requests.bootstrap_secret(request.body)))
         return self._json(request, token_record(token, is_bootstrap=True))
 
@@ -124,7 +124,7 @@ class AclEndpoints(AclSubject):
         return await self._set(request, requests.binding_rule_from_body(request.body, request.tail), create=not request.tail)
 
     async def own_token(self, request: Request) -> HttpResponse:
-        """The token that the request carries, with its secret. It needs no right."""
+        """Returns the token that the request carries, with its secret. This needs no permission."""
         acl, secret = self._asked(request), TOKEN.get()
         if not secret:
             raise PermissionDenied(ACL_NOT_FOUND)
@@ -164,12 +164,12 @@ class AclEndpoints(AclSubject):
         return self._encoded(request, body, _read_headers(result))
 
     async def delete(self, kind: AccessKind, request: Request) -> HttpResponse:
-        """Answers ``true`` also for an unknown record."""
+        """Deletes a record. Returns ``true`` also for an unknown one."""
         await refused_as_in_consul(self._asked(request).delete(kind, _required(request.tail, NAMES[kind])))
         return self._json(request, True)
 
     async def _set(self, request: Request, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> HttpResponse:
-        """Creates or replaces a record. What has no effect in the rules of a policy is named in headers."""
+        """Creates or replaces a record. Policy rules that have no effect are reported in warning headers."""
         setting = self._asked(request).set(record, create=create, ttl_ns=ttl_ns)
         try:
             stored, warnings = await refused_as_in_consul(setting)
@@ -187,7 +187,8 @@ class AclEndpoints(AclSubject):
         return self._json(request, acl_record(result.value), _read_headers(result))
 
     async def _expanded(self, request: Request, accessor_id: str, secret: str = "") -> HttpResponse:
-        """Needs acl:read, also for the token of the request. ``secret``: the one that the caller knows already."""
+        """Returns a token with its policies and roles. This needs acl:read, even for the request's own token. ``secret`` is the token's
+        secret if the caller already knows it."""
         options = self._read_options(request)
         try:
             result = await self._wait(self._asked(request).expanded(accessor_id, options), options)
@@ -199,7 +200,7 @@ class AclEndpoints(AclSubject):
         return self._json(request, expanded_record(replace(token, secret_id=secret or token.secret_id), expansion), _read_headers(result))
 
     async def _wait(self, response: Awaitable[Result[T]], options: ReadOptions) -> Result[T]:
-        """The response of a read. A blocking query takes one of the slots that all of them share."""
+        """Awaits the result of a read. A blocking query occupies one of the shared query slots meanwhile."""
         with self._query_slots if options.wait_index else nullcontext():
             return await refused_as_in_consul(response)
 
@@ -213,8 +214,8 @@ def _is_own_token(kind: AccessKind, request: Request) -> bool:
 
 
 def _missing(kind: AccessKind) -> HttpResponse:
-    """The response for a record that does not exist. Clients written for Consul before 1.15, which returned 403 for a policy or a token,
-    search the text for ``ACL not found``."""
+    """Returns the response for a record that does not exist. Clients written for Consul before 1.15, which returned 403 for a policy or a
+    token, search the text for ``ACL not found``."""
     if kind in (AccessKind.POLICY, AccessKind.TOKEN):
         return text_response(404, f"Requested {kind.name.lower()} does not exist: {ACL_NOT_FOUND}")
     return HttpResponse(404)

@@ -22,8 +22,9 @@ from rostra.gateway.http.response import HttpResponse
 
 
 class InvitationBody(Body):
-    """``PUT /v1/acl/invitation``. ``uses`` 0: any number of machines. ``ttl`` is a duration, by default one hour, or ``never``. Each
-    admitted node gets ``policies`` on its own token. ``edge``: it admits only replicas of DNS and the gateway."""
+    """The body of ``PUT /v1/acl/invitation``. If ``uses`` is 0, any number of machines may join. ``ttl`` is a duration, by default one
+    hour, or ``never``. Each admitted node gets ``policies`` on its own token. With ``edge``, the invitation admits only DNS and gateway
+    replicas."""
 
     server: bool = False
     uses: Annotated[int, Meta(ge=0, le=2**31 - 1)] = 0
@@ -33,8 +34,8 @@ class InvitationBody(Body):
 
 
 class InvitationRecord(Struct, rename="pascal"):
-    """An invitation. Only the response to its creation has the text, which contains the secret. ``expiration_time`` is null if it never
-    ends."""
+    """An invitation. ``invitation`` is its text, which contains the secret and is returned only on creation. ``expiration_time`` is null if
+    it never expires."""
 
     id: str = field(name="ID")
     server: bool
@@ -49,7 +50,7 @@ class InvitationRecord(Struct, rename="pascal"):
 
 
 class InvitationEndpoints(AclSubject):
-    """The catalog decides what the token of a request may do."""
+    """The endpoints for invitations. The catalog authorizes each request by its token."""
 
     def routes(self) -> Sequence[Route]:
         return [
@@ -76,7 +77,7 @@ class InvitationEndpoints(AclSubject):
         return self._json(request, [_record(each) for each in tokens if isinstance(each, Token) and each.invitation is not None])
 
     async def revoke(self, request: Request) -> HttpResponse:
-        """Removes no other token. The error does not repeat the ID, because it may be a secret."""
+        """Deletes an invitation, but never an ordinary token. The error does not repeat the ID, because it may be a secret."""
         acl = self._asked(request)
         tokens = (await acl.list(AccessKind.TOKEN, invitations=True)).value if is_uuid(request.tail) else ()
         if not any(isinstance(each, Token) and each.invitation is not None and each.accessor_id == request.tail.lower() for each in tokens):

@@ -1,6 +1,6 @@
 """``/v1/acl/login``, ``/v1/acl/logout`` and ``/v1/acl/oidc``: https://developer.hashicorp.com/consul/api-docs/acl#login-to-auth-method
 
-Every failed verification is 403, so that it does not look like a defect of the server. In Consul, most are 500, with the same texts.
+Every failed verification returns 403, so that it is not mistaken for a server bug. In Consul, most are 500, with the same texts.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from rostra.gateway.http.response import HttpResponse
 
 MAX_FAILURES: Final = 30
 FAILURES_PER_S: Final = 5.0
-"""Failed logins from one address: so many at once, and then at this rate."""
+"""Rate limit on failed logins from one address: a burst of ``MAX_FAILURES``, and then this many per second."""
 DECODING: Final = "Bad request: Failed to decode request body: "
 
 
@@ -59,7 +59,7 @@ class CallbackBody(Body):
 
 
 class LoginEndpoints(AclSubject):
-    """Limits the failed logins of each address."""
+    """The endpoints for login and logout. Failed logins are rate-limited per client address."""
 
     def __init__(self, context: Context, acl: AccessClient) -> None:
         super().__init__(context, acl)
@@ -79,7 +79,7 @@ class LoginEndpoints(AclSubject):
         ]  # fmt: skip
 
     async def login(self, request: Request) -> HttpResponse:
-        """A token that the request carries is ignored."""
+        """Exchanges a bearer token of another system for an ACL token. An ACL token in the request is ignored."""
         acl = self._asked(request)
         wish = decode_body(request.body, LoginBody, DECODING)
         async with self._failures.attempt(request.client, (wish.auth_method, wish.bearer_token)):

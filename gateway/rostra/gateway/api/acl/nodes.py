@@ -1,4 +1,5 @@
-"""``/v1/acl/node``: the admitted nodes (docs/guides/operate/members.md). Consul does not have these endpoints."""
+"""``/v1/acl/node``: the nodes that were admitted to a secure cluster (docs/guides/operate/members.md). Consul does not have these
+endpoints."""
 
 from __future__ import annotations
 
@@ -19,8 +20,8 @@ from rostra.gateway.http.response import HttpResponse
 
 
 class AdmittedNodeRecord(Struct, rename="pascal"):
-    """An admitted node. ``renewal_time`` and ``policies`` are null, and ``address`` and ``invitation_id`` are empty, if unknown. An
-    inbound link has both ``edge`` and ``link``."""
+    """An admitted node. ``renewal_time`` and ``policies`` are null, and ``address`` and ``invitation_id`` are empty, if unknown. An inbound
+    link (another cluster that reads this one) has both ``edge`` and ``link``."""
 
     node: str
     server: bool
@@ -40,7 +41,7 @@ class NodePoliciesBody(Body):
 
 
 class NodeRemovalRecord(Struct, rename="pascal"):
-    """What a removal has found. ``invitation_id`` is empty unless the node's invitation could still admit a machine."""
+    """The result of removing a node. ``invitation_id`` is empty unless the node's invitation could still admit a machine."""
 
     was_admitted: bool
     server: bool
@@ -52,7 +53,7 @@ class NodeRemovalRecord(Struct, rename="pascal"):
 
 
 class NodeEndpoints(AclSubject):
-    """The catalog decides what the token of a request may do."""
+    """The endpoints for admitted nodes. The catalog authorizes each request by its token."""
 
     def routes(self) -> Sequence[Route]:
         return [

@@ -1,6 +1,7 @@
-"""What a token may do, and why.
+"""Endpoints that check what a token may do, and explain why.
 
-``/v1/internal/acl/authorize`` is what Consul's console uses. Only rostra has ``/v1/acl/explain``.
+Consul's console uses ``/v1/internal/acl/authorize``. Only rostra has ``/v1/acl/explain``: it takes the method and path of a request, looks
+up the permissions of that route, and has the catalog check each of them.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class ExplainBody(Body):
 
 
 class AnswerRecord(Struct, rename="pascal"):
-    """A question with its response."""
+    """An authorization check with its result."""
 
     resource: str
     segment: str | UnsetType
@@ -49,8 +50,8 @@ class AnswerRecord(Struct, rename="pascal"):
 
 
 class DecisionRecord(Struct, rename="pascal"):
-    """A right that a request needs. ``prefix``: on every name that begins with ``name``. ``hides``: without the right, the request
-    succeeds, but its response lacks the entries."""
+    """The decision about one permission that a request needs. With ``prefix``, it is needed on every name that starts with ``name``. With
+    ``hides``, the request succeeds without the permission, but its response omits the entries."""
 
     resource: str
     name: str
@@ -73,14 +74,14 @@ class ExplanationRecord(Struct, rename="pascal"):
 
 
 class Asked(Struct, frozen=True):
-    """A right that a request needs, as a question about its token."""
+    """A permission that a request needs, with the authorization check that the catalog runs for it."""
 
     question: Question
     right: Right
 
 
 class QuestionEndpoints(AclSubject):
-    """The catalog answers the questions."""
+    """The endpoints for authorization checks. The catalog makes the decisions."""
 
     def routes(self, table: Table) -> Sequence[Route]:
         route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), is_question=True)
@@ -90,7 +91,7 @@ class QuestionEndpoints(AclSubject):
         ]
 
     async def authorize(self, request: Request) -> HttpResponse:
-        """Answers questions about the token of the request."""
+        """Runs the authorization checks in the body against the request's token."""
         asked = decode_body(request.body, list[QuestionBody], DECODING)
         try:
             check_number(len(asked))
@@ -105,7 +106,7 @@ class QuestionEndpoints(AclSubject):
         return self._json(request, responses)
 
     async def explain(self, table: Table, request: Request) -> HttpResponse:
-        """Explains what a token may do with a request. For the token of another one by its accessor ID, acl:read is needed."""
+        """Explains what a token may do with a request. Naming another token by its accessor ID needs acl:read."""
         wish = decode_body(request.body, ExplainBody, DECODING)
         permissions = permissions_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
         accessor_id, verdicts = await self._asked(request).explain([right.question for right in permissions], wish.token)
@@ -115,10 +116,11 @@ class QuestionEndpoints(AclSubject):
 
 
 def permissions_of(table: Table, method: str, target: str, node: str, names: Mapping[str, str]) -> Sequence[Asked]:
-    """The permissions that a request with this method and path needs at the agent of ``node``. The path may have a query.
+    """Returns the permissions that a request with this method and path needs at the agent of ``node``. The path may have a query.
 
-    ``names`` has names that are not in the path, by resource: ``{"service": "web"}``. With it, only the permissions on these count. Without
-    it, permissions on such names are needed on all of them. Raises 400 for an endpoint that does not exist."""
+    ``names`` supplies names that are not in the path, by resource: ``{"service": "web"}``. If it is given, permissions on such names are
+    checked only for these. If it is empty, they are checked for all names. Raises 400 for an endpoint that does not exist.
+    """
     raw_path, _, query = target.encode(errors="replace").partition(b"?")
     path, parameters = decode_path(raw_path), Parameters(query.decode("latin-1"))
     route = table.route(method, path)
@@ -139,7 +141,7 @@ def _asked(permissions: Sequence[Right], tail: str, node: str, names: Mapping[st
 
 
 def is_permitted(permissions: Sequence[Asked], allowed: Sequence[bool]) -> bool:
-    """Whether a request succeeds, if these of its permissions are there."""
+    """Whether a request succeeds. ``allowed`` says for each of its ``permissions`` whether the token has it."""
     either = [is_there for asked, is_there in zip(permissions, allowed, strict=True) if asked.right.either]
     others = [is_there or asked.right.hides for asked, is_there in zip(permissions, allowed, strict=True) if not asked.right.either]
     return all(others) and (any(either) or not either)

@@ -1,4 +1,4 @@
-"""The JSON of the records of access control (https://developer.hashicorp.com/consul/api-docs/acl), and their times."""
+"""Converts ACL records to Consul's JSON (https://developer.hashicorp.com/consul/api-docs/acl), and formats and parses their timestamps."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SECOND_NS: Final = 10**9
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _TIME: Final = re.compile(r"(\d{4}-\d{2}-\d{2}T\d{2}:\d{2}:\d{2})(?:\.(\d+))?(Z|[+-]\d{2}:\d{2})")
 NO_TIME: Final = "0001-01-01T00:00:00Z"
-"""How Go writes that there is no time."""
+"""Go's zero time, which stands for an unset time."""
 
 
 class LinkRecord(Struct, rename="pascal"):
@@ -69,7 +69,7 @@ class TemplatedPolicyRecord(Struct, rename="pascal"):
 
 
 class PolicyRecord(Struct, rename="pascal"):
-    """A policy. Lists have no rules."""
+    """A policy. List responses omit ``rules``."""
 
     id: str = field(name="ID")
     name: str
@@ -97,7 +97,7 @@ class RoleRecord(Struct, rename="pascal"):
 
 
 class TokenRecord(Struct, rename="pascal"):
-    """A token. ``id`` is there only in the response to the bootstrap."""
+    """A token. ``id`` is present only in the response to the bootstrap."""
 
     id: str | UnsetType = field(name="ID")
     name: str | UnsetType
@@ -120,7 +120,7 @@ class TokenRecord(Struct, rename="pascal"):
 
 
 class AuthMethodRecord(Struct, rename="pascal"):
-    """An auth method. Lists lack its configuration."""
+    """An auth method. List responses omit ``config``."""
 
     max_token_ttl: str | UnsetType = field(name="MaxTokenTTL")
     name: str
@@ -149,7 +149,7 @@ class BindingRuleRecord(Struct, rename="pascal"):
 
 
 def acl_record(record: AccessRecord, *, listed: bool = False) -> Struct:
-    """What is shown of a record, alone or in a list."""
+    """Returns the JSON object for a record. With ``listed``, returns the shorter form for lists."""
     match record:
         case Policy():
             return _policy(record, listed)
@@ -174,7 +174,7 @@ def acl_record(record: AccessRecord, *, listed: bool = False) -> Struct:
 
 
 def token_record(token: Token, *, is_bootstrap: bool = False) -> TokenRecord:
-    """What is shown of a token."""
+    """Returns the JSON object for a token."""
     return TokenRecord(
         id=token.secret_id if is_bootstrap else UNSET,
         name=token.name or UNSET,
@@ -198,7 +198,7 @@ def token_record(token: Token, *, is_bootstrap: bool = False) -> TokenRecord:
 
 
 def expanded_record(token: Token, expansion: Expansion) -> dict[str, Any]:
-    """What is shown of a token with ``?expanded``."""
+    """Returns the JSON object for a token with ``?expanded``."""
     return {
         **to_builtins(token_record(token)),
         "ExpandedPolicies": [acl_record(policy) for policy in expansion.policies] or None,
@@ -210,7 +210,8 @@ def expanded_record(token: Token, expansion: Expansion) -> dict[str, Any]:
 
 
 def replication_record(replication: Replication) -> dict[str, Any]:
-    """How the copies of what the primary datacenter has are. Consul has an index for each kind of record."""
+    """Returns the status of ACL replication from the primary datacenter. Consul has an index for each kind of record; rostra has only
+    one."""
 
     def seconds(time_ns: int) -> str:
         return format_time(time_ns - time_ns % SECOND_NS) if time_ns else NO_TIME
@@ -230,14 +231,14 @@ def replication_record(replication: Replication) -> dict[str, Any]:
 
 
 def format_time(time_ns: int) -> str:
-    """RFC 3339 in UTC, to the nanosecond, without zeros at the end."""
+    """Formats a time as RFC 3339 in UTC, to the nanosecond, without trailing zeros."""
     seconds, rest_ns = divmod(time_ns, SECOND_NS)
     fraction = f".{rest_ns:09}".rstrip("0") if rest_ns else ""
     return f"{_EPOCH + timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%S}{fraction}Z"
 
 
 def parse_time(text: str) -> int:
-    """Nanoseconds since 1970 of a time in RFC 3339; 0 for Go's empty time. Raises ``ValueError``."""
+    """Parses an RFC 3339 time to nanoseconds since 1970. Returns 0 for Go's zero time. Raises ``ValueError``."""
     found = _TIME.fullmatch(text)
     if found is None:
         raise ValueError(text)

@@ -1,4 +1,4 @@
-"""Reads the bodies of ``/v1/acl``. Statuses and texts of refusals are Consul's."""
+"""Parses the request bodies of ``/v1/acl`` into ACL records. Error statuses and texts are Consul's."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ class BindingRuleBody(Body):
 
 
 def policy_from_body(body: bytes, policy_id: str) -> Policy:
-    """The policy that a client sends for the ID in the path, which is empty for a new one."""
+    """Parses a policy. ``policy_id`` is the ID in the path, which is empty for a new policy."""
     wish = decode_body(body, PolicyBody, _hint("Policy"))
     if not policy_id and wish.id:
         raise HttpError(400, "Bad request: Cannot specify the ID when creating a new policy")
@@ -152,7 +152,7 @@ def policy_from_body(body: bytes, policy_id: str) -> Policy:
 
 
 def role_from_body(body: bytes, role_id: str) -> Role:
-    """The role that a client sends for the ID in the path."""
+    """Parses a role. ``role_id`` is the ID in the path."""
     wish = decode_body(body, RoleBody, _hint("Role"))
     _check_id(wish.id, role_id, "Role ID")
     return Role(
@@ -167,7 +167,7 @@ def role_from_body(body: bytes, role_id: str) -> Role:
 
 
 def token_from_body(body: bytes, accessor_id: str) -> tuple[Token, int]:
-    """The token that a client sends for the accessor ID in the path, and the nanoseconds until it expires."""
+    """Parses a token, and returns it with its TTL in nanoseconds. ``accessor_id`` is the ID in the path."""
     wish = decode_body(body, TokenBody, _hint("Token"))
     if accessor_id:
         _check_id(wish.accessor_id, accessor_id, "Token Accessor ID")
@@ -191,7 +191,7 @@ def token_from_body(body: bytes, accessor_id: str) -> tuple[Token, int]:
 
 
 def auth_method_from_body(body: bytes, name: str) -> AuthMethod:
-    """The auth method that a client sends for the name in the path."""
+    """Parses an auth method. ``name`` is the name in the path."""
     wish = decode_body(body, AuthMethodBody, _hint("AuthMethod"))
     if name:
         _check_id(wish.name, name, "AuthMethod Name")
@@ -208,7 +208,7 @@ def auth_method_from_body(body: bytes, name: str) -> AuthMethod:
 
 
 def binding_rule_from_body(body: bytes, rule_id: str) -> BindingRule:
-    """The binding rule that a client sends for the ID in the path."""
+    """Parses a binding rule. ``rule_id`` is the ID in the path."""
     wish = decode_body(body, BindingRuleBody, _hint("BindingRule"))
     _check_id(wish.id, rule_id, "BindingRule ID")
     return BindingRule(
@@ -223,12 +223,13 @@ def binding_rule_from_body(body: bytes, rule_id: str) -> BindingRule:
 
 
 def bootstrap_secret(body: bytes) -> str:
-    """The secret that the first token is to have; empty: a random one."""
+    """Returns the requested secret of the first token, or an empty string for a random one."""
     return decode_body(body, BootstrapBody, _hint("Bootstrap")).bootstrap_secret if body.strip() else ""
 
 
 def clone_description(body: bytes) -> str:
-    """The description of a clone; empty: that of the other token. The rest of the body is ignored, but must be valid."""
+    """Returns the description for a cloned token, or an empty string to keep the original's. The rest of the body is ignored, but must be
+    valid."""
     return decode_body(body, TokenBody, _hint("Token")).description
 
 
@@ -253,7 +254,7 @@ def _time(text: str) -> int:
 
 
 def _duration_ns(given: str | int, kind: str) -> int:
-    """Nanoseconds of a duration with a unit, or of a number of nanoseconds."""
+    """Converts a duration with a unit, or a number of nanoseconds, to nanoseconds within 64 bits."""
     if isinstance(given, int):
         return max(-MAX_NS, min(given, MAX_NS))
     try:

@@ -22,7 +22,7 @@ from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpError, HttpResponse
 
 NAMED: Final = '{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}'
-"""The schema of the variables, as JSON in a text."""
+"""The JSON schema of a template's variables, as a string."""
 
 
 class VariablesBody(Body):
@@ -40,7 +40,7 @@ class TemplateRecord(Struct, rename="pascal"):
 
 
 class TemplateEndpoints(AclSubject):
-    """All need acl:read, although every agent has the same templates."""
+    """The endpoints for templated policies. All need acl:read, although every agent has the same templates."""
 
     def routes(self) -> Sequence[Route]:
         return [

@@ -1,8 +1,8 @@
-"""The agent that is asked.
+"""The endpoints that concern the agent that receives the request.
 
 ``agent``           the agent itself, with the JSON of its ``members`` and ``metrics``
 ``local``           services and checks of this agent
-``authorities``     ``/v1/connect/ca/roots``
+``authorities``     the CA certificates: ``/v1/connect/ca/roots``
 ``events``          ``/v1/event``
 ``dns_over_https``  ``/dns-query``
 """

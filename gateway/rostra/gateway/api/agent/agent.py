@@ -75,15 +75,16 @@ class AgentEndpoints(Subject):
         return routes
 
     async def self(self, request: Request) -> HttpResponse:
-        """``DebugConfig`` is the effective configuration with masked secrets. Only its fields with Consul's names are stable."""
+        """Describes the agent. ``DebugConfig`` is the effective configuration with masked secrets. Only its fields with Consul's names are
+        stable."""
         description = await self._backends.agent.get_self()
         identity = description.identity
         member, coordinate = await self._in_gossip(identity.name)
         configuration = msgspec.json.decode(description.config_json)
-        if member is not None:  # gossip decides it, perhaps in another process
+        if member is not None:  # gossip chooses the address, possibly in another process
             configuration["AdvertiseAddrLAN"] = member.address
             configuration.setdefault("AdvertiseAddrWAN", member.address)
-        # Some programs split this version into three numbers.
+        # Some applications split this version into three numbers.
         versions = {"version": CONSUL_VERSION, "rostra_version": description.version}
         primary = configuration.get("primary_datacenter") or identity.datacenter
         record = SelfRecord(
@@ -152,7 +153,7 @@ class AgentEndpoints(Subject):
 
     async def monitor(self, request: Request) -> StreamedResponse:
         """Streams new log lines until the client disconnects."""
-        if self._backends.replica is not None:  # the stream could refuse only after the status is sent
+        if self._backends.replica is not None:  # the log stream would fail only after the status has been sent
             raise HttpError(501, "this gateway is a replica: read the output of its process, or send this request to an agent")
         level = request.parameters.get("loglevel") or "info"
         if level.lower() not in LOG_LEVELS:
@@ -162,7 +163,7 @@ class AgentEndpoints(Subject):
         return StreamedResponse((TEXT, VARY), (line.encode(errors="replace") + b"\n" async for line in lines))
 
     async def metrics(self, request: Request) -> HttpResponse:
-        """Prometheus' format is always available, because it costs nothing until it is requested."""
+        """Returns the metrics. The Prometheus format is always available, because it costs nothing until it is requested."""
         others = await self._backends.other_metrics() if self._backends.other_metrics is not None else NO_OTHERS
         if request.parameters.get("format") == "prometheus" or comes_from_prometheus(request):
             return HttpResponse(200, ((b"Content-Type", TEXT_FORMAT.encode()), VARY), exposition(others))
@@ -179,7 +180,7 @@ class AgentEndpoints(Subject):
         return DONE
 
     async def _in_gossip(self, node: str) -> tuple[Member | None, Coordinate]:
-        """The member and the coordinate of this node. A replica needs no server for them."""
+        """Returns the gossip member and the coordinate of this node. A replica (a gateway without a node) needs no server for them."""
         if self._backends.replica is not None:
             return self._backends.replica.member, Coordinate()
         members, _ = await self._backends.gossip.list_members(name=node)
@@ -187,14 +188,15 @@ class AgentEndpoints(Subject):
         return next((each for each in members if each.name == node), None), coordinates.get(node, Coordinate())
 
     def _require_reached(self) -> None:
-        """The other processes cannot name this one as missed if gossip has never accepted it."""
+        """Raises 500 if this process has never been accepted by the gossip process. A command for all processes of the node has then missed
+        this one, and the others cannot report that."""
         for each in self._backends.processes():
             if "gossip" in each.roles and each.state is ProcessState.UNKNOWN:
                 raise HttpError(500, f"the command has not reached this gateway: {each.reason}")
 
 
 class AgentTokenBody(Body):
-    """The new secret; empty: none."""
+    """The body of ``PUT /v1/agent/token/…``: the new secret, or an empty string to clear it."""
 
     token: str = ""
 
@@ -247,5 +249,5 @@ class SelfRecord(msgspec.Struct, rename="pascal"):
 
 
 def pool(request: Request) -> str:
-    """The pool that the request names. ``wan`` is set with any value, as in Consul."""
+    """Returns the gossip pool that the request names. As in Consul, ``wan`` counts with any value."""
     return WAN if "wan" in request.parameters else LAN

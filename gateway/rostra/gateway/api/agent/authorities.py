@@ -1,4 +1,4 @@
-"""The authorities of a cluster that issues certificates. The agent answers from its own files, so it needs no server.
+"""Lists the CA certificates of a cluster that issues certificates. The agent reads them from its own files, so it needs no server.
 
 https://developer.hashicorp.com/consul/api-docs/connect/ca#list-ca-root-certificates
 """
@@ -28,7 +28,8 @@ SERIAL_MASK: Final = 2**64 - 1
 
 
 class AuthorityEndpoints(Subject):
-    """In other clusters the paths are not served, like the rest of the mesh."""
+    """The endpoints for CA roots. If the cluster issues no certificates, these paths are not served, like the rest of the service mesh
+    API."""
 
     def routes(self) -> Sequence[Route]:
         if (read := self._backends.authorities) is None:
@@ -60,7 +61,7 @@ class AuthorityEndpoints(Subject):
 
 
 class RootRecord(msgspec.Struct, rename="pascal", kw_only=True):
-    """One authority."""
+    """One CA certificate."""
 
     id: str = msgspec.field(name="ID")
     name: str

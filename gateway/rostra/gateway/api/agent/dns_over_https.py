@@ -17,14 +17,13 @@ from rostra.gateway.http.response import HttpError, HttpResponse
 PATH: Final = "/dns-query"
 MEDIA_TYPE: Final = "application/dns-message"
 MAX_QUESTION: Final = 65_535
-"""Bytes of a DNS message."""
 
 
 class DnsOverHttps(Subject):
     """The endpoint, by GET and POST. ``Cache-Control`` says how long the answer may be cached."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, permissions=NO_PERMISSIONS, rated=Rated.NEVER, responses=(MEDIA_TYPE,))  # the agent's token for DNS decides
+        route = partial(Route, permissions=NO_PERMISSIONS, rated=Rated.NEVER, responses=(MEDIA_TYPE,))  # the agent's DNS token applies
         return [
             route("GET", PATH, "Resolves a DNS query (RFC 8484).", self.get, parameters=("dns",), needs_one_of=("dns",),
                   refusals=LARGE_BODY),

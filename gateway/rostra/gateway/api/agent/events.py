@@ -26,7 +26,7 @@ from rostra.gateway.http.response import HttpError, HttpResponse, filtered_if
 from rostra.gateway.reads.anonymous import NEEDS_TOKEN, is_anonymous
 
 LISTED: Final = 256
-"""Most events in a response: as many as an agent remembers."""
+"""Maximum number of events in a response. An agent keeps this many."""
 NO_EVENTS: Final = 1
 """The index of an empty list."""
 FILTERS: Final = ("node", "service", "tag")
@@ -47,7 +47,7 @@ class EventRecord(Struct, rename="pascal"):
 
 
 class EventEndpoints(Subject):
-    """Its blocking queries count towards the limit of all blocking queries."""
+    """The endpoints for user events. Their blocking queries count towards the gateway's limit on blocking queries."""
 
     def routes(self) -> Sequence[Route]:
         return [
@@ -61,7 +61,7 @@ class EventEndpoints(Subject):
         ]  # fmt: skip
 
     async def fire(self, request: Request) -> HttpResponse:
-        """The response has the Lamport time 0, as in Consul. Invalid events get Consul's status 500 and its texts."""
+        """Sends an event. The response has the Lamport time 0, as in Consul. Invalid events get Consul's status 500 and its texts."""
         node, service, tag = (request.parameters.get(name) for name in FILTERS)
         event = Event(str(uuid.uuid4()), required(request.tail, "name"), request.body, node, service, tag)
         try:
@@ -74,7 +74,7 @@ class EventEndpoints(Subject):
         return self._json(request, _record(event))
 
     async def list(self, request: Request) -> HttpResponse:
-        """Blocks while the newest event is the one that ``index`` stands for."""
+        """Lists the recent events. A blocking query waits while ``index`` still identifies the newest event."""
         name, options = request.parameters.get("name"), self._options(request)
         patterns = [_pattern(request, each) for each in FILTERS]
         async with contextlib.aclosing(self._backends.events.watch_events(name)) as arriving:
@@ -105,7 +105,8 @@ def _pattern(request: Request, name: str) -> Pattern | None:
 
 
 async def _selected(events: Sequence[Event], patterns: Sequence[Pattern | None]) -> Sequence[Event]:
-    """An event that was sent without a filter is for all nodes, services or tags, so it is always selected."""
+    """Returns the events whose filters match ``patterns``. An event without a filter is for all nodes, services or tags, so it always
+    matches."""
     if not any(patterns):
         return events
     return [
@@ -119,8 +120,8 @@ async def _selected(events: Sequence[Event], patterns: Sequence[Pattern | None])
 
 
 def index_of(events: Sequence[Event]) -> int:
-    """Consul's index of a list: the two halves of the newest event's ID, combined with exclusive or. It does not grow with time. Never 0,
-    which would turn the next blocking query into a plain one."""
+    """Returns Consul's index for a list of events: the XOR of the two halves of the newest event's ID. It does not grow with time. It is
+    never 0, which would make the client's next query non-blocking."""
     if not events:
         return NO_EVENTS
     number = int(events[-1].id.replace("-", ""), 16)

@@ -38,13 +38,13 @@ from rostra.gateway.http.response import DONE, VARY, HttpError, HttpResponse, St
 from rostra.gateway.reads.reads import JITTER_FRACTION
 
 HEALTH_CODES: Final = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
-"""Aggregated status to HTTP status, from best to worst."""
+"""The HTTP status for each aggregated health status, from best to worst."""
 HEALTH_VERDICTS: Final = {
     404: "There is no such service.",
     429: "The service has a warning, or a limit is reached.",
     503: "The service is critical or in maintenance.",
 }
-"""The end of the error for a check that exists, but takes no heartbeats."""
+"""The statuses of ``/v1/agent/health/service/…`` that report a result rather than an error."""
 AT_REPLICA: Final = {409: "The ID belongs to another instance, or a node has the name of the virtual node.", **OLD_SERVERS}
 
 
@@ -57,7 +57,7 @@ class HealthRecord(msgspec.Struct, rename="pascal"):
 
 
 class RefusedRecord(msgspec.Struct, rename="pascal", kw_only=True):
-    """An item of ``/v1/agent/refused``: a check, a service, or without both IDs the node."""
+    """An item of ``/v1/agent/refused``: a check or service that could not be registered. If both IDs are empty, it is the node itself."""
 
     service_id: str = msgspec.field(name="ServiceID")
     service_name: str
@@ -68,13 +68,14 @@ class RefusedRecord(msgspec.Struct, rename="pascal", kw_only=True):
 
 
 class LocalEndpoints(Subject):
-    """Its blocking queries count towards the limit of all blocking queries."""
+    """The endpoints for this node's services and checks. Their blocking queries count towards the gateway's limit on blocking queries."""
 
     def routes(self) -> Sequence[Route]:
         return [self._on_virtual_node(route) for route in self._routes()]
 
     def _on_virtual_node(self, route: Route) -> Route:
-        """At a replica, "this node" is the client's virtual node."""
+        """Adapts a route for a replica, which is a gateway without a node. There, "this node" means a virtual node that the servers keep
+        for the client."""
         replica = self._backends.replica
         if replica is None:
             return route
@@ -144,7 +145,8 @@ class LocalEndpoints(Subject):
         return self._json(request, [RefusedRecord(**msgspec.structs.asdict(entry)) for entry in entries], filtered_if(hides))
 
     async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> HttpResponse:
-        """A JSON object of records by ID, which come in that order. It is made in slices, because an agent may have thousands."""
+        """Returns a JSON object of records keyed by ID; ``records`` must be sorted by ID. Encoding yields to the event loop regularly,
+        because an agent may have thousands."""
         time_slice, parts = await begin_request(), []
         while part := dict(islice(records, CHECK_EVERY)):
             parts.append(encode_json(part)[1:-1])
@@ -166,7 +168,7 @@ class LocalEndpoints(Subject):
         return self._json(request, record, ((b"X-Consul-Contenthash", str(record.content_hash).encode()),))
 
     async def _wait_for_change(self, service: Service, known: str, wait_s: float) -> AgentServiceRecord:
-        """The service as soon as its hash differs from ``known``, or at the end of ``wait_s``."""
+        """Returns the service as soon as its hash differs from ``known``, or when ``wait_s`` has passed."""
         loop = asyncio.get_running_loop()
         end = loop.time() + wait_s
         while (record := self._shown(service)).content_hash == known and (left_s := end - loop.time()) > 0:
@@ -182,7 +184,8 @@ class LocalEndpoints(Subject):
         return record
 
     async def health_by_id(self, request: Request) -> HttpResponse:
-        """The HTTP status 200, 429 or 503 shows the health. With ``format=text`` or ``Accept: text/plain`` the body is one word."""
+        """Reports a service's health as the HTTP status 200, 429 or 503. With ``format=text`` or ``Accept: text/plain`` the body is one
+        word."""
         if not request.tail:
             raise HttpError(400, "Bad request: Missing serviceID")
         found = await self._health(service_id=request.tail)
@@ -192,7 +195,7 @@ class LocalEndpoints(Subject):
         return self._health_response(request, found[0], HEALTH_CODES[status], status)
 
     async def health_by_name(self, request: Request) -> HttpResponse:
-        """The services with this name. The HTTP status is that of the worst."""
+        """Reports the health of all services with this name. The HTTP status is that of the least healthy one."""
         if not request.tail:
             raise HttpError(400, "Bad request: Missing service Name")
         found = await self._health(name=request.tail)
@@ -202,7 +205,7 @@ class LocalEndpoints(Subject):
         return self._health_response(request, found, HEALTH_CODES[worst], worst)
 
     async def _health(self, *, service_id: str = "", name: str = "") -> list[HealthRecord]:
-        """The services, each with its own checks and those of the node."""
+        """Returns the services, each with its own checks and those of the node."""
         services = await self._backends.agent.list_services(service_id=service_id, name=name)
         checks = await self._backends.agent.list_checks(concerning=[service.id for service in services]) if services else ()
         by_service: dict[str, list[Check]] = {}
@@ -232,7 +235,7 @@ class LocalEndpoints(Subject):
         return DONE
 
     async def deregister_service(self, request: Request) -> HttpResponse:
-        """Answers 200 also for an unknown service: Consul documents that nothing is done then."""
+        """Deregisters a service. Returns 200 also for an unknown one, because Consul documents that as a no-op."""
         if not request.tail:
             raise HttpError(400, "ServiceID missing")
         try:
@@ -262,7 +265,7 @@ class LocalEndpoints(Subject):
         return DONE
 
     async def deregister_check(self, request: Request) -> HttpResponse:
-        """Answers 200 also for an unknown check: Consul documents that nothing is done then."""
+        """Deregisters a check. Returns 200 also for an unknown one, because Consul documents that as a no-op."""
         if not request.tail:
             raise HttpError(400, "CheckID missing")
         with suppress(NotFound):
@@ -283,7 +286,8 @@ class LocalEndpoints(Subject):
         return await self._update(request.tail, check_status(body.status), body.output)
 
     async def _update(self, check_id: str, status: HealthStatus, output: str) -> HttpResponse:
-        """Updates a TTL check. Programs register again when the check is unknown, so that status is one of Consul's."""
+        """Updates a TTL check. For an unknown check, the status and text are Consul's, because applications register again when they see
+        them."""
         try:
             await self._backends.agent.update_ttl(check_id, status, output)
         except NotFound as error:
@@ -297,7 +301,7 @@ class LocalEndpoints(Subject):
 
 
 def aggregated(checks: Sequence[Check]) -> str:
-    """The worst status of the checks. Maintenance is worse than critical."""
+    """Returns the worst status of the checks. Maintenance is worse than critical."""
     if any(check.check_id == NODE_MAINTENANCE or check.check_id.startswith(SERVICE_MAINTENANCE) for check in checks):
         return "maintenance"
     worst = max((check.status for check in checks), key=lambda status: status.severity, default=HealthStatus.PASSING)
@@ -309,5 +313,5 @@ def _unknown(service_id: str) -> HttpError:
 
 
 def content_hash(record: AgentServiceRecord) -> str:
-    """A hash of the record. It is the same on every agent with the same service."""
+    """Returns a hash of the record. It is the same on every agent with the same service."""
     return hashlib.blake2b(encode_json(record), digest_size=8).hexdigest()

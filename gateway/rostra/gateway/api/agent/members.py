@@ -37,7 +37,7 @@ class MemberRecord(Struct, rename="pascal"):
 
 
 def consul_tags(tags: Mapping[str, str]) -> dict[str, str]:
-    """The tags with Consul's name of the role, and the version of Consul that a rostra member follows."""
+    """Returns the tags with Consul's role name, and with the Consul version that a rostra member is compatible with."""
     shown = dict(tags)
     role = shown.get("role", "")
     if role in _ROLES:
@@ -64,7 +64,7 @@ def member_record(member: Member) -> MemberRecord:
 
 
 def own_record(member: Member) -> MemberRecord:
-    """The member of ``/v1/agent/self``. Nomad warns if it has no tag ``segment``."""
+    """Returns the member for ``/v1/agent/self``. It always has the tag ``segment``, because Nomad warns otherwise."""
     record = member_record(member)
     record.tags = {"segment": "", **record.tags}
     return record

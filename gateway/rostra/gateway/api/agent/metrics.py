@@ -1,6 +1,7 @@
 """The response of ``/v1/agent/metrics`` (https://developer.hashicorp.com/consul/api-docs/agent#view-metrics).
 
-The JSON form has the metrics of the node's processes since their start, in Consul's layout. Metrics that Consul has too have its names.
+The JSON form has the metrics of the node's processes since their start, in Consul's layout. Metrics that also exist in Consul use Consul's
+names.
 """
 
 from __future__ import annotations
@@ -54,7 +55,8 @@ def comes_from_prometheus(request: Request) -> bool:
 
 
 def metrics_record(others: OtherMetrics = NO_OTHERS) -> MetricsRecord:
-    """The metrics in Consul's layout, with those of ``others``. An unknown value is left out: clients would read null as 0."""
+    """Returns the metrics in Consul's layout, including those of the node's ``others`` processes. NaN gauges are omitted, because clients
+    would read null as 0."""
     timestamp = time.strftime("%Y-%m-%d %H:%M:%S +0000 UTC", time.gmtime())
     record = MetricsRecord(timestamp, [], [], [], [])
     for name, reading in named([*readings(), *others.readings]):
@@ -84,7 +86,7 @@ def metrics_record(others: OtherMetrics = NO_OTHERS) -> MetricsRecord:
 
 
 def _sum(name: str, count: int, total: float, labels: dict[str, str], latest: Sequence[float] = ()) -> CounterRecord:
-    """The extremes and the deviation are those of ``latest``."""
+    """Builds a counter or sample record. The minimum, maximum and standard deviation are computed from the ``latest`` samples."""
     middle = sum(latest) / max(1, len(latest))
     deviation = math.sqrt(sum((each - middle) ** 2 for each in latest) / max(1, len(latest) - 1))
     least, most = min(latest, default=0.0), max(latest, default=0.0)

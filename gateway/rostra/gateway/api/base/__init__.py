@@ -1,10 +1,10 @@
-"""What the endpoints share.
+"""Code that all endpoints share.
 
-``route``               a route, and the table that finds it
-``permissions``              the permissions that a route needs
-``subject``             the base of the classes whose methods are endpoints
+``route``               a route, and the routing table
+``permissions``         the permissions that a route needs
+``subject``             the base class for a group of endpoints
 ``upstreams``           interfaces of the services that the endpoints call
-``commands``            endpoints whose work is one command; ``refusals`` has the status if the catalog refuses it
-``last_results``        ``?cached`` while no server answers
+``commands``            endpoints that write a single command; ``refusals`` has the status for a command that the catalog rejects
+``last_results``        serves ``?cached`` while no server responds
 ``remote_datacenters``  ``?dc=``
 """

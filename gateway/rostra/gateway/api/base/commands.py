@@ -1,4 +1,4 @@
-"""Endpoints whose work is one command, such as ``PUT /v1/kv/{key}``."""
+"""A generic handler for endpoints that write a single command to the catalog, such as ``PUT /v1/kv/{key}``."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ CommandT = TypeVar("CommandT", bound=Command)
 
 
 class CommandEndpoint(Generic[CommandT]):
-    """``read`` makes the command from a request, and names the datacenter for it. ``response`` makes the response from its outcome, or
-    raises the error."""
+    """An endpoint that writes one command. ``read`` parses a request into the command and the name of its datacenter. ``response`` builds
+    the response from the outcome, which is a log index or an error, or raises that error."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class CommandEndpoint(Generic[CommandT]):
         self._datacenter = datacenter
 
     async def handle(self, request: Request) -> HttpResponse:
-        """The endpoint."""
+        """Parses the request, writes the command to its datacenter, and returns the response."""
         command, datacenter = self.read(request)
         other = other_datacenter(datacenter, self._datacenter)
         writer = self._datacenters.reach(other) if other else self._own

@@ -1,6 +1,6 @@
-"""``?cached`` for reads that only a server can answer (https://developer.hashicorp.com/consul/api-docs/features/caching).
+"""Implements ``?cached`` for reads that only a server can serve (https://developer.hashicorp.com/consul/api-docs/features/caching).
 
-Consul repeats its first result for days. Here each request asks a server, and gets the last result only if none answers.
+Consul repeats its first result for days. Here each request goes to a server, and gets the last result only if no server responds.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from rostra.views.access.callers import TokenPermissions
 
 MAX_BYTES: Final = 16 << 20
 ENTRY_BYTES: Final = 1024
-"""Memory for a result without its body and its key."""
+"""Estimated memory for a cached result, excluding its body and its key."""
 RECONNECT_S: Final = 0.5
 """Time to find another server, before the last result is returned."""
 
@@ -33,7 +33,8 @@ _MAX_AGE: Final = re.compile(r"\b(max-age|stale-if-error)=(\d{1,12})")
 
 
 class Rendered(Struct, frozen=True):
-    """The JSON of a read, and how fresh the server was. ``may_hide``: the token's rules could omit an entry."""
+    """The JSON of a read. ``contact`` says how fresh the server was, and ``may_hide`` whether the token's rules could have omitted an
+    entry."""
 
     body: bytes
     contact: Contact
@@ -48,7 +49,7 @@ class _Kept(Struct, frozen=True):
     result: Rendered
     received_at: float
     permissions: TokenPermissions
-    """Those of the token at that time. A change replaces this object."""
+    """The token's permissions when the result was received. Compared by identity: a change of permissions creates a new object."""
     size: int
 
 
@@ -60,11 +61,11 @@ class LastResults:
         self._kept: OrderedDict[tuple[str, ...], _Kept] = OrderedDict()
         self._size = 0
         self._is_outage = False
-        """Whether a request has waited for a server in vain, and none has had one since."""
+        """Whether a request has already waited ``RECONNECT_S`` for a server without success, and no server has been reached since."""
 
     async def read(self, request: Request, name: tuple[str, ...], ask: Callable[[], Awaitable[Rendered]]) -> Rendered:
-        """Returns what ``ask`` returns, or else the last result of that ``name``. Raises the error of ``ask`` if there is none that the
-        request accepts. A refusal also drops the last result."""
+        """Returns the result of ``ask``, or the last result for ``name`` if no server responds. Raises the error of ``ask`` if there is no
+        last result that the request accepts. If a server rejects the request, the last result is dropped too."""
         key = (request.secret, *name)
         try:
             async with timeout_in_steps(self._patience_s(key, request)):
@@ -83,7 +84,8 @@ class LastResults:
         return result
 
     def _patience_s(self, key: tuple[str, ...], request: Request) -> Iterator[float]:
-        """Steps of time that go on while this process has a server, or no result to return instead."""
+        """Yields the intervals of the request's timeout. They continue while this process has a server, or has no last result to fall back
+        to."""
         while True:
             if not self._backends.unreached():
                 self._is_outage = False
@@ -123,7 +125,8 @@ class LastResults:
 
 
 def _accepted_age_s(request: Request) -> float:
-    """The age at which ``Cache-Control`` prefers an error. ``stale-if-error`` only extends a limit."""
+    """Returns the age in seconds from which ``Cache-Control`` prefers an error to a cached result. ``stale-if-error`` only extends an
+    existing limit."""
     directives = request.headers.get("cache-control", "").lower()
     limits = {name: int(seconds) for name, seconds in _MAX_AGE.findall(directives)}
     is_limited = "max-age" in limits or "no-cache" in directives or "must-revalidate" in directives

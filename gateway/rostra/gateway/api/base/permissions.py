@@ -1,7 +1,8 @@
 """The permissions that a route needs (https://developer.hashicorp.com/consul/api-docs, "ACL Required").
 
-The guard refuses a request by the permissions of its route, so an edit changes who may do what. Only permissions on names that the guard
-cannot know are decided where the data is: in the catalog, and in the agent for its own state. ``/v1/acl/explain`` shows both kinds.
+These declarations are enforced: the guard (``server/guard``) refuses requests by them, so an edit here changes who may do what. Only
+permissions on names that the guard cannot know are checked where the data is: in the catalog, or in the agent for its own state.
+``/v1/acl/explain`` shows both kinds.
 """
 
 from __future__ import annotations
@@ -18,12 +19,12 @@ from rostra.views.access.callers import TokenPermissions
 
 
 class On(enum.Enum):
-    """What a right is needed on."""
+    """Which names a permission is needed on."""
 
     PATH = enum.auto()
     """The name in the path."""
     BELOW = enum.auto()
-    """Every name that begins with the one in the path."""
+    """Every name that starts with the one in the path."""
     AGENT = enum.auto()
     """The node of the agent."""
     ELSEWHERE = enum.auto()
@@ -33,14 +34,15 @@ class On(enum.Enum):
 
 
 class Right(Struct, frozen=True):
-    """With ``hides``, a request without the right succeeds, but its response lacks the entries. Of several permissions with ``either``, one
-    suffices."""
+    """A permission that a route requires: access to ``resource`` at ``level``, on the names that ``on`` selects."""
 
     resource: Resource
     level: Level
     on: On = On.ALL
     hides: bool = False
+    """If true, a request without the permission succeeds, but its response omits the entries."""
     either: bool = False
+    """If true, this is one of several alternatives, any one of which suffices."""
 
 
 READ: Final = Level.READ
@@ -62,4 +64,4 @@ AGENT_READ: Final = (Right(Resource.AGENT, READ, On.AGENT),)
 AGENT_WRITE: Final = (Right(Resource.AGENT, WRITE, On.AGENT),)
 
 UNCHECKED: Final = TokenPermissions(Caller("unchecked token", Permissions([], datacenter="", default=Level.DENY)), {})
-"""The permissions of a token that no server could check, at a route with ``answers_unchecked``: none."""
+"""The empty permissions of a token that no server could check. Only routes with ``allows_unchecked_token`` accept them."""

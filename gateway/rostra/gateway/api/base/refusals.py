@@ -1,4 +1,4 @@
-"""Consul's status for writes that the catalog refuses."""
+"""Returns Consul's HTTP status for writes that the catalog rejects."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ T = TypeVar("T")
 
 
 async def refused_as_in_consul(work: Awaitable[T]) -> T:
-    """The result of a write. If the catalog refuses it, the status is 500, as in Consul."""
+    """Awaits a write and returns its result. If the catalog rejects the write, raises an error with status 500, as in Consul."""
     try:
         return await work
     except (BadRequest, Conflict) as error:

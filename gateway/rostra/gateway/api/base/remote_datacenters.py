@@ -49,10 +49,11 @@ class Datacenters(Protocol):
 
 
 def other_datacenter(name: str, own: str) -> str:
-    """``name`` in lower case, or an empty string if it is ``own``."""
+    """Returns ``name`` in lower case, or an empty string if it is this agent's ``own`` datacenter."""
     name = name.lower()
     return name if name != own.lower() else ""
 
 
 def no_path(error: NoPath | None = None) -> HttpError:
+    """Returns Consul's error for an unreachable datacenter."""
     return HttpError(500, str(error or NoPath()), contact_headers(1, Contact()))

@@ -1,7 +1,7 @@
-"""A route, and the table that finds it.
+"""``Route`` describes one endpoint of the HTTP API, and ``Table`` finds the route for a path.
 
-In a path that ends in ``{NAME}``, the name is the whole rest of the path, slashes included. Something may follow it, as in
-``{NAME}/execute``: then only paths with that ending belong to the route.
+In a path that ends in ``{NAME}``, the name is the whole rest of the path, slashes included. A suffix may follow it, as in
+``{NAME}/execute``: then only paths with that suffix match the route.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from rostra.gateway.settings import Limits
 T = TypeVar("T")
 Handler: TypeAlias = Callable[[Request], Awaitable[HttpResponse | StreamedResponse]]
 PrepareRead: TypeAlias = Callable[[Request], Read | KeyForm | None]
-"""Prepares a read from the request alone. Returns None if the request needs the handler."""
+"""Prepares a read from the request alone, so that it can be served without the route's handler. Returns None if the handler is needed."""
 Check: TypeAlias = Callable[[Request], None]
 
 SHORT_BYTES: Final = 1024
@@ -49,15 +49,15 @@ class Rated(enum.Enum):
     ALWAYS = enum.auto()
     """As a read or as a write."""
     UNLESS_CACHED = enum.auto()
-    """With ``?cached``, Consul's agent answers itself, and so do the views here."""
+    """Not with ``?cached``. Consul's agent serves such requests itself, and so do the views here."""
     OPERATOR = enum.auto()
     NEVER = enum.auto()
-    """For what needs no server, and for renewals."""
+    """For requests that need no server, and for session renewals."""
 
 
 class Route(Struct, frozen=True):
-    """One method of one path. A request is answered by the read that ``read`` returns. Without ``read``, or if it returns None, ``handle``
-    answers it."""
+    """One HTTP method on one path. If ``read`` is set and returns a prepared read, that read serves the request. Otherwise ``handle``
+    does."""
 
     method: str
     path: str
@@ -68,24 +68,26 @@ class Route(Struct, frozen=True):
     parameters: Sequence[str] = ()
     read: PrepareRead | None = None
     permissions_if: tuple[Callable[[Request], bool], Sequence[Right]] | None = None
-    """A condition, and the permissions that a request needs instead if it meets it."""
+    """A condition, and the permissions that replace ``permissions`` for a request that meets it."""
     checks: Sequence[Check] = ()
-    """They refuse invalid parameters before ``handle`` or ``read`` gets the request."""
+    """Functions that reject invalid parameters before ``handle`` or ``read`` gets the request."""
     rated: Rated = Rated.ALWAYS
     read_shared_by: TopicKind | None = None
-    """Tokens with the same visible set for this kind share what ``read`` returns. It must then check no right, and need no other set."""
+    """If set, tokens that may read the same records of this topic kind share what ``read`` returns. ``read`` must then check no permission,
+    and must not depend on what a token may read of other kinds."""
     is_question: bool = False
-    """It changes nothing, although its method is not GET."""
+    """Whether the route changes nothing, although its method is not GET."""
     is_queued: bool = False
-    """It uses the write queue, although its path does not do so at every gateway."""
+    """Whether the route uses the write queue although its path is not in ``router.QUEUED_PATHS``, because it does so only at some
+    gateways."""
     version: Callable[[], object] | None = None
     """Returns a value that changes before the response does, or None if unknown. While it stays the same, the last response is reused."""
     read_view: Callable[[Request], Read | None] | None = None
     """Prepares the read of a key that is requested repeatedly."""
     is_trivial: bool = False
-    """Its handler costs less than waiting for a time slice, whatever the size of the cluster."""
+    """Whether the handler always costs less than waiting for a time slice of the event loop, whatever the size of the cluster."""
     answers_unchecked: bool = False
-    """If no server can check the token, the request goes on with the permissions ``UNCHECKED``. The handler must then read no views."""
+    """If no server can check the token, the request continues with the permissions ``UNCHECKED``. The handler must then read no views."""
 
     body: type[Struct] | None = None
     is_list: bool = False
@@ -97,15 +99,15 @@ class Route(Struct, frozen=True):
     """The body may have any length. The handler receives it as ``Request.stream``."""
 
     responses: Sequence[str] = ()
-    """The media types of the response. By default it is JSON for GET, and other methods answer without a body."""
+    """The media types of the response. By default GET returns JSON, and other methods return no body."""
     refusals: Mapping[int, str] = {}
-    """Statuses besides those that every route has, with their meaning."""
+    """Error statuses besides those that every route has, with their descriptions."""
     verdicts: Mapping[int, str] = {}
-    """Statuses that are a result and not an error."""
+    """Statuses other than 200 that report a result rather than an error, with their descriptions."""
     needs_one_of: Sequence[str] = ()
     """A request must have one of these parameters."""
     descriptions: Mapping[str, str] = {}
-    """For parameters that do not mean what they usually do."""
+    """Descriptions of the parameters whose meaning differs from the usual one in ``openapi.DESCRIPTIONS``."""
     takes_pretty: bool = True
     """False for JSON with a fixed layout."""
 
@@ -113,7 +115,7 @@ class Route(Struct, frozen=True):
         return self.permissions_if[1] if self.permissions_if is not None and self.permissions_if[0](request) else self.permissions
 
     def operation(self, query: bytes) -> Operation | None:
-        """What a request with this query counts as for the rate limits; None if it does not count."""
+        """Returns the operation that a request with this query counts as for the rate limits, or None if it does not count."""
         if self.rated is Rated.NEVER:
             return None
         if self.rated is Rated.OPERATOR:
@@ -131,32 +133,32 @@ class Route(Struct, frozen=True):
         return self.responses or (ANSWERS_JSON if self.method == "GET" else ())
 
     def is_long(self, body: bytes) -> bool:
-        """Whether this body may take so long to convert that it must wait for its turn (``rostra.common.loop.time_slices``). Nothing may
-        wait between the turn and the conversion."""
+        """Whether decoding this body may take so long that the request must first wait for a time slice
+        (``rostra.common.loop.time_slices``). The handler must not await anything between getting the slice and decoding."""
         return self.body is not None and len(body) > SHORT_BYTES
 
     @property
     def prefix(self) -> str:
-        """The path in front of ``{NAME}``."""
+        """The path before ``{NAME}``."""
         return self.path.partition("{")[0]
 
     @property
     def ending(self) -> str:
-        """The path behind ``{NAME}``; usually empty."""
+        """The path after ``{NAME}``; usually empty."""
         return self.path.partition("}")[2]
 
 
 class Table:
-    """The routes, by path. It begins empty, because some endpoints describe the table that they are in."""
+    """The routing table. It starts empty and is filled later, because some endpoints describe the table that contains them."""
 
     def __init__(self) -> None:
         self._groups: list[list[Route]] = []
         self._later: dict[str, tuple[list[Route], Callable[[], Iterable[Route]]]] = {}
-        """The groups that are still empty, by the pattern of their paths."""
+        """The route groups that are not loaded yet, each with its loader, by the pattern of their paths."""
         self.by_path: dict[str, dict[str, Route]] = {}
-        """Prefix to method to route, without the routes that need an ending."""
+        """The routes without a suffix, by prefix and method."""
         self._by_ending: dict[str, dict[str, dict[str, Route]]] = {}
-        """Prefix to ending to method to route."""
+        """The routes with a suffix, by prefix, suffix and method."""
 
     @property
     def routes(self) -> list[Route]:
@@ -170,7 +172,7 @@ class Table:
         self._fill(self._groups[-1], routes)
 
     def add_later(self, paths: str, load: Callable[[], Iterable[Route]]) -> None:
-        """Calls ``load`` at the first search for a path whose beginning matches the pattern ``paths``."""
+        """Adds routes lazily: calls ``load`` on the first lookup of a path whose start matches the pattern ``paths``."""
         self._groups.append([])
         self._later[paths] = self._groups[-1], load
 
@@ -189,18 +191,18 @@ class Table:
                 self.by_path.setdefault(route.prefix, {})[route.method] = route
 
     def route(self, method: str, path: str) -> Route | None:
-        """The route of a request with this decoded path."""
+        """Returns the route for a method and a decoded path, or None."""
         found = self.find(path)
         return found[1].get(method) if found is not None else None
 
     def _methods(self, prefix: str, path: str) -> Mapping[str, Route]:
-        """The routes for ``path`` among those of a prefix with endings, by method."""
+        """Returns the routes for ``path`` by method, for a prefix that has routes with suffixes."""
         endings, tail = self._by_ending[prefix], path[len(prefix) :]
         return next((methods for ending, methods in endings.items() if tail.endswith(ending)), self.by_path[prefix])
 
     def find(self, path: str) -> tuple[str, Mapping[str, Route]] | None:
-        """The prefix that serves ``path``, and its routes by method. An exact match has precedence, then the longest prefix that ends in a
-        slash. Raises ``Unavailable`` if its routes cannot be loaded."""
+        """Returns the prefix that serves ``path``, and its routes by method. An exact match has precedence, then the longest prefix that
+        ends in a slash. Raises ``Unavailable`` if its routes cannot be loaded."""
         exact = self.by_path.get(path)
         if exact is not None:
             return path, exact
@@ -218,7 +220,7 @@ class Table:
 
 
 def _completed(route: Route) -> Route:
-    """The route with its checks in front of all that gets a request, and with ``?pretty`` if it shows JSON."""
+    """Returns the route with its ``checks`` run before ``handle`` and ``read``, and with the parameter ``?pretty`` if it returns JSON."""
     if route.method == "GET" and JSON_TYPE in route.media_types and route.takes_pretty and "pretty" not in route.parameters:
         route = replace(route, parameters=(*route.parameters, "pretty"))
     if not route.checks:
@@ -236,5 +238,5 @@ def _completed(route: Route) -> Route:
 
 
 def allow(methods: Mapping[str, Route]) -> bytes:
-    """The ``Allow`` header, in Consul's order."""
+    """Returns the ``Allow`` header, in Consul's order."""
     return ",".join(["OPTIONS", *(method for method in ("GET", "POST", "PUT", "DELETE") if method in methods)]).encode()

@@ -1,4 +1,4 @@
-"""The base of the classes whose methods are endpoints."""
+"""The base class for a group of related HTTP endpoints, with helpers for parsing requests and building responses."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from rostra.views.reader import Outcome
 
 
 class Context(Struct, frozen=True):
-    """What all endpoints get. Each blocking query takes one of the ``query_slots``."""
+    """The dependencies of all endpoints. Each blocking query occupies one of the ``query_slots``."""
 
     backends: Backends
     settings: GatewaySettings
@@ -30,7 +30,7 @@ class Context(Struct, frozen=True):
 
 
 class Subject:
-    """The endpoints of one subject. A subclass lists them in its method ``routes``."""
+    """A group of related endpoints. A subclass has one method for each endpoint, and lists them in its ``routes`` method."""
 
     def __init__(self, context: Context) -> None:
         self._backends = context.backends
@@ -38,11 +38,11 @@ class Subject:
         self._query_slots = context.query_slots
 
     def _other(self, request: Request) -> str:
-        """The datacenter that the request names, or an empty string if it is this one."""
+        """Returns the datacenter that the request names, or an empty string if it is this one."""
         return other_datacenter(request.parameters.get("dc"), self._settings.datacenter) if "dc" in request.parameters else ""
 
     def _servers(self, request: Request) -> CatalogClient:
-        """The servers of the datacenter that the request names."""
+        """Returns the client for the servers of the datacenter that the request names."""
         return self._backends.catalog.of(self._other(request))
 
     def _options(self, request: Request) -> ReadOptions:
@@ -52,11 +52,12 @@ class Subject:
     def _command(
         self, read: Callable[[Request], tuple[CommandT, str]], response: Callable[[Request, CommandT, Outcome], HttpResponse]
     ) -> CommandEndpoint[CommandT]:
+        """Returns an endpoint that writes one command; see ``CommandEndpoint``."""
         return CommandEndpoint(read, response, self._backends.writer, self._backends.datacenters, self._settings.datacenter)
 
     def _json(self, request: Request, value: object, headers: Sequence[Header] = (), *, status: int = 200) -> HttpResponse:
         return render_encoded(request, encode_json(value), self._settings, status=status, headers=headers)
 
     def _encoded(self, request: Request, body: bytes, headers: Sequence[Header] = (), *, status: int = 200) -> HttpResponse:
-        """A response with a body that is JSON on one line already."""
+        """Returns a response for a body that is already encoded as single-line JSON."""
         return render_encoded(request, body, self._settings, status=status, headers=headers)

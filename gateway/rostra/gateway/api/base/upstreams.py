@@ -1,4 +1,4 @@
-"""What the endpoints call: the views of this process, and the clients of ``rostra.common.role_clients``."""
+"""The interfaces that the endpoints call: the views of this process, and the clients of ``rostra.common.role_clients``."""
 
 from __future__ import annotations
 
@@ -39,11 +39,12 @@ if TYPE_CHECKING:
     from rostra.common.role_clients.snapshot import SnapshotClient
 
 Authorize = Callable[[GossipOperation, str], Awaitable[None]]
-"""Asks the catalog whether the token of the present task may do an operation, on the named member if any. Raises ``PermissionDenied``."""
+"""Checks with the catalog that the current task's token may perform an operation, on the named member if any. Raises
+``PermissionDenied``."""
 
 
 class OwnTokens(Protocol):
-    """Secrets of the tokens that the agent acts for; empty: the anonymous token."""
+    """The secrets of the agent's own tokens. An empty string means the anonymous token."""
 
     @property
     def for_agent(self) -> str: ...
@@ -58,28 +59,29 @@ class OwnTokens(Protocol):
 
 
 class Replica(Protocol):
-    """A gateway that belongs to no node."""
+    """A gateway that belongs to no node. It registers each client's services and sessions on a virtual node for that client."""
 
     @property
     def member(self) -> Member:
-        """This process in the form of a member, although gossip does not know it."""
+        """This process, described as a gossip member although it is not one."""
         ...
 
     def note_client(self, peer: str, headers: Mapping[str, str]) -> None:
-        """Selects the virtual node for the calls of the present task. Raises ``BadRequest`` for an invalid address."""
+        """Selects the virtual node for the calls of the current task. Raises ``BadRequest`` for an invalid address."""
         ...
 
     async def create_session(self, session: Session) -> str | None:
-        """Creates the session on that virtual node, and returns its ID. None: it needs a server's node."""
+        """Creates the session on that virtual node, and returns its ID. Returns None if the session must use a server's node instead."""
         ...
 
     async def server_node(self) -> str:
-        """The name of the server that this process uses now."""
+        """Returns the name of the server that this process uses now."""
         ...
 
 
 class Backends(Struct, frozen=True, kw_only=True):
-    """Everything that the endpoints call. The clients from ``catalog`` on ask the servers; their method ``of`` names another datacenter."""
+    """Everything that the endpoints call. ``catalog`` and the clients after it call the servers; their ``of`` method returns the client for
+    another datacenter."""
 
     reader: BarrierReader
     writer: Writer
@@ -100,34 +102,35 @@ class Backends(Struct, frozen=True, kw_only=True):
     secrets: SecretsClient
     links: LinkClient | None = None
     near: NearReads | None = None
-    """The catalog, if it is in this process."""
+    """Direct access to the catalog, if it runs in this process."""
     acl: AccessClient | None = None
-    """None: this process has no ``acl`` block, and no routes for access control."""
+    """None if this process has no ``acl`` block, and therefore no routes for access control."""
     callers: Callers | None = None
-    """Knows what a token may do."""
+    """Resolves a token to its permissions."""
     members_version: Callable[[], object] = lambda: None
     services_version: Callable[[], object] = lambda: None
     leader_version: Callable[[], object] | None = None
     """See ``Route.version``."""
     read_hint: Callable[[], object] = lambda: None
-    """Returns None while every default barrier needs a message."""
+    """Returns the read index that consensus publishes on this host. While it returns None, every barrier for a default read needs a message
+    to a server."""
     processes: Callable[[], Sequence[NodeProcess]] = tuple
-    """Returns the processes of this node, from memory. It checks no right."""
+    """Returns the processes of this node, from memory. It checks no permission."""
     server_roles: Callable[[str, str], Awaitable[Sequence[RoleProcess]]] | None = None
     """Queries the server with this name and address for its roles."""
     election: Callable[[Sequence[Member]], Awaitable[Election | None]] | None = None
-    """Asks these servers, and the other voters that they name, why there is no leader."""
+    """Queries these servers, and the other voters that they name, to find out why there is no leader."""
     dns_lookups: DnsLookups | None = None
     tokens: OwnTokens | None = None
-    """None: this process has no ``acl`` block."""
+    """None if this process has no ``acl`` block."""
     replica: Replica | None = None
-    """None: this gateway belongs to a node."""
+    """None if this gateway belongs to a node."""
     unreached: Callable[[], str] = lambda: ""
-    """Returns why this process reaches no catalog; empty: it reaches one."""
+    """Returns why this process cannot reach a catalog, or an empty string if it can."""
     other_metrics: Callable[[], Awaitable[OtherMetrics]] | None = None
-    """Asks the node's other processes for their metrics."""
+    """Fetches the metrics of the node's other processes."""
     authorities: Callable[[], Awaitable[Authorities]] | None = None
-    """Returns the authorities that programs must trust. None: the cluster issues no certificates."""
+    """Returns the CA certificates that clients must trust. None if the cluster issues no certificates."""
     authorize: Authorize | None = None
     default_token: Callable[[], str] = lambda: ""
     """Returns the token of requests that have none."""

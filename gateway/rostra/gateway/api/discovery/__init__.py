@@ -1,9 +1,9 @@
 """``/v1/catalog`` and ``/v1/health``.
 
 ``catalog``      the routes and handlers of the reads, such as ``/v1/catalog/nodes``
-``lookups``      selects and orders the records of a response; ``listings`` has a catalog do that
-``fragments``    the JSON of one record, kept by its view
-``records``      the JSON objects, in Consul's order and spelling; with ``check_fields``, the fields that checks have everywhere
+``lookups``      selects and orders the records of a response; ``listings`` does the same without a view
+``fragments``    the JSON of one record, cached in its view
+``records``      the JSON objects, in Consul's order and spelling; ``check_fields`` has the shared fields of checks
 ``writes``       ``/v1/catalog/register`` and ``deregister``
 ``maintenance``  ``/v1/catalog/maintenance``
 ``payloads``     the bodies, in Consul's spelling; ``registrations`` converts them to domain values

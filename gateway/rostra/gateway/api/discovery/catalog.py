@@ -1,6 +1,7 @@
-"""The reads of ``/v1/catalog`` and ``/v1/health``: each parses a request and chooses its lookup.
+"""The read endpoints of ``/v1/catalog`` and ``/v1/health``.
 
-https://developer.hashicorp.com/consul/api-docs/catalog and …/health
+Each endpoint parses a request and chooses a *lookup*, which names the topics that the response needs and renders it from their views.
+``Reads`` then executes it. https://developer.hashicorp.com/consul/api-docs/catalog and …/health
 """
 
 from __future__ import annotations
@@ -46,14 +47,16 @@ from rostra.views.access.callers import EVERYBODY
 from rostra.views.reader import Reading
 
 MANY_SERVICES: Final = 2048
-"""Most services whose instances are watched one by one for a filter. With more services, a filter by name and tags applies to the union of
-the tags of each service, and a catalog applies all other conditions."""
+"""Maximum number of services that each get a view to evaluate a filter on the service list. With more services, a filter on names and tags
+is applied to the union of each service's tags, and the catalog evaluates all other conditions."""
 MANY_INSTANCES: Final = 5000
-"""Most instances that are watched for a filter. Their views take about 30 MB, and 0.6 s of CPU time to load."""
+"""Maximum number of instances watched for a filter. Their views take about 30 MB, and 0.6 s of CPU time to load."""
 MANY_STALE_INSTANCES: Final = 35_000
-"""The same for a stale read, which needs views to be served in an outage. About so many fit into the default room for views."""
+"""The same limit for a stale read, which needs views to be served during an outage. About this many fit into the default memory limit for
+views."""
 VIEW_ATTEMPTS: Final = 2
-"""A filtered list is read again if a service was added meanwhile. After so many attempts, a catalog selects it, so that the read ends."""
+"""A filtered list is read again if a service was added meanwhile. After this many attempts, the catalog selects the list instead, so that
+the read terminates."""
 
 
 class CatalogRoutes(Subject):
@@ -85,7 +88,7 @@ class CatalogRoutes(Subject):
             self.route("/v1/health/state/{state}", "Lists the checks in a state.", CatalogReads.health_state, (SEE_NODES, SEE_SERVICES),
                        meta_near),
         ]  # fmt: skip
-        # All topics of discovery have one visible set.
+        # A token's permissions filter all discovery topics in the same way, so one topic kind identifies the tokens that can share a read.
         return [replace(route, parameters=(*route.parameters, "filter"), read_shared_by=TopicKind.SERVICE) for route in routes]
 
     def route(
@@ -97,17 +100,17 @@ class CatalogRoutes(Subject):
         parameters: Sequence[str] = (),
         checks: Sequence[Check] = DEFAULT_PLACE,
     ) -> Route:
-        """The route of a read that views answer. ``prepare`` is the endpoint."""
+        """Returns the route for a read that is served from views. ``prepare`` turns a request into that read."""
         handle, read = partial(self.handle, prepare), partial(self.read, prepare)
         rated = Rated.UNLESS_CACHED if "cached" in parameters else Rated.ALWAYS
         return Route("GET", path, summary, handle, permissions, (*READ_PARAMETERS, *parameters), read, checks=checks, rated=rated)
 
     def read(self, prepare: Callable[[CatalogReads, Request], Read | None], request: Request) -> Read | None:
-        """The read that ``prepare`` returns for this datacenter; None if the request names another one."""
+        """Prepares a read for this datacenter. Returns None if the request names another one."""
         return None if self._other(request) else prepare(self._own, request)
 
     async def handle(self, prepare: Callable[[CatalogReads, Request], Read], request: Request) -> HttpResponse | StreamedResponse:
-        """The response to the same read in the datacenter that the request names."""
+        """Serves a read in the remote datacenter that the request names."""
         datacenter = self._other(request)
         reads, catalog = self._reach(datacenter)
         try:
@@ -116,14 +119,14 @@ class CatalogRoutes(Subject):
             raise no_path(error) from error
 
     async def services(self, request: Request) -> HttpResponse | StreamedResponse:
-        """``/v1/catalog/services``, which may need two reads."""
+        """Serves ``/v1/catalog/services``, which may need two reads."""
         datacenter = self._other(request)
         if not datacenter:
             return await self._own.services(request)
         return await self._reach(datacenter)[1].services(await self._limited(request, datacenter))
 
     async def _limited(self, request: Request, datacenter: str) -> Request:
-        """The request with the permissions that its token has in another datacenter."""
+        """Returns the request with the permissions that its token has in another datacenter."""
         if request.permissions is EVERYBODY:
             return request
         return request.acting(request.secret, await self._backends.datacenters.reach(datacenter).callers.permissions(request.secret))
@@ -143,7 +146,7 @@ class CatalogRoutes(Subject):
 
 
 class CatalogReads:
-    """The endpoints. Those that return a ``Read`` depend only on the request."""
+    """The read endpoints of one datacenter. Methods that return a ``Read`` depend only on the request, so their results can be reused."""
 
     def __init__(self, reads: Reads, settings: GatewaySettings) -> None:
         self._reads = reads
@@ -157,7 +160,8 @@ class CatalogReads:
         return self.prepare(request, options, lookups.nodes(self._fragments, node_meta(request.parameters)), self._schemas.node)
 
     async def services(self, request: Request) -> HttpResponse | StreamedResponse:
-        """With ``node-meta`` or a filter on more than names, this takes two reads: the names of the services, then their instances."""
+        """Serves ``/v1/catalog/services``. With ``node-meta``, or a filter on more than names, this takes two reads: the service names,
+        then their instances."""
         options, meta, text = self._discovery_options(request), node_meta(request.parameters), request.parameters.get("filter")
         whole = self.services_read(request)
         if whole is not None:
@@ -193,7 +197,8 @@ class CatalogReads:
             attempts += 1
 
     async def _by_catalog(self, request: Request) -> HttpResponse | StreamedResponse | None:
-        """The services with matching instances, as a catalog selects them; None if it is too old for that."""
+        """Has the catalog select the services with matching instances, without views. Returns None if the server's version is too old for
+        that."""
         return await self._reads.without_views(self._read_by_catalog(request))
 
     def _read_by_catalog(self, request: Request) -> Read:
@@ -202,7 +207,7 @@ class CatalogReads:
         return read.at(self._reads.reader.contact)
 
     def services_read(self, request: Request) -> Read | None:
-        """The same as a single read; None if it takes two."""
+        """Prepares ``/v1/catalog/services`` as a single read. Returns None if the request needs two."""
         text = request.parameters.get("filter")
         if request.parameters.all("node-meta") or (text and not understands(text, SERVICE_NAME)):
             return None
@@ -246,7 +251,7 @@ class CatalogReads:
         return read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
 
     def _discovery_options(self, request: Request) -> ReadOptions:
-        """Only the reads of catalog and health have a limit on staleness, as in Consul."""
+        """Returns the read options with ``max_stale`` applied. As in Consul, only catalog and health reads have that limit."""
         return with_max_stale(self.options(request), request.parameters, self._settings.discovery_max_stale_s)
 
     def prepare(self, request: Request, options: ReadOptions, lookup: Lookup, schema: Schema | None, *, cacheable: bool = False) -> Read:
@@ -280,10 +285,10 @@ def understands(text: str, schema: Schema) -> bool:
 
 
 def service_names(reading: Reading) -> list[str]:
-    """The names in a reading of the list of services."""
+    """Returns the names in the view of the service list."""
     return [value.name for value in reading.views[0].values() if isinstance(value, ServiceSummary)]
 
 
 def count_instances(reading: Reading) -> int:
-    """The number of instances in a reading of the list of services."""
+    """Returns the total number of instances in the view of the service list."""
     return sum(value.instances for value in reading.views[0].values() if isinstance(value, ServiceSummary))

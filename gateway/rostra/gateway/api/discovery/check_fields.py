@@ -1,4 +1,5 @@
-"""The fields of ``CheckDefinition`` that have the same name and value in Consul's API."""
+"""Helpers for the fields of ``CheckDefinition`` that have the same name and value in Consul's API, so that they need not be listed in every
+struct."""
 
 from __future__ import annotations
 
@@ -24,8 +25,8 @@ def with_all_kinds(struct: type[S]) -> type[S]:
 
 
 def copier(source: type[S], target: type[Struct]) -> Callable[[S], Iterator[tuple[str, Any]]]:
-    """Returns a function that gives the names and values of fields that both structs have and that are set, without ``header`` and
-    ``args``."""
+    """Returns a function that yields the name and value of each field that both structs have and that is set in its argument. ``header``
+    and ``args`` are excluded."""
     names = [name for name in source.__struct_fields__ if name in target.__struct_fields__ and name not in ("header", "args")]
     values, is_set = attrgetter(*names), itemgetter(1)
     return lambda struct: filter(is_set, zip(names, values(struct), strict=True))

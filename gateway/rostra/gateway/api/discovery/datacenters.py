@@ -19,7 +19,7 @@ from rostra.views.access.callers import EVERYBODY
 
 
 class DatacenterReads(Subject):
-    """The one endpoint."""
+    """The endpoint that lists the datacenters."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -32,7 +32,7 @@ class DatacenterReads(Subject):
         ]  # fmt: skip
 
     async def datacenters(self, request: Request) -> HttpResponse:
-        """The list from a server, because a client agent is not in the WAN pool."""
+        """Fetches the list from a server, because a client agent is not in the WAN pool."""
         if "cached" not in request.parameters:
             return self._encoded(request, (await self._list()).body)
         result = await self._last_results.read(request.acting("", EVERYBODY), (), self._list)  # the list is the same for all tokens

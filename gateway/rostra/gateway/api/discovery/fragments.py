@@ -1,4 +1,7 @@
-"""Renders the JSON of single entries. The view keeps each piece until its entry changes (docs/architecture.md, "A read")."""
+"""Renders the JSON of single view entries. The view caches each such *fragment* until its entry changes (docs/architecture.md, "A read").
+
+Names such as ``service:NAME`` denote the topic of the view.
+"""
 
 from __future__ import annotations
 
@@ -11,44 +14,44 @@ from rostra.gateway.http.encoding import encode_json
 
 
 class Fragments(Struct, frozen=True):
-    """Renderers of entries that show their datacenter. Two objects for the same datacenter are equal, so they share the pieces that a view
-    keeps."""
+    """Renderers for entries whose JSON includes the datacenter. Two objects for the same datacenter compare equal, so they share the
+    fragments that a view caches."""
 
     datacenter: str
 
     def node(self, entry: Entry) -> bytes:
-        """A node of ``nodes`` or of ``node:NAME``."""
+        """Renders a node of ``nodes`` or of ``node:NAME``."""
         assert isinstance(entry.value, Node)
         return encode_json(node_record(entry.value, self.datacenter))
 
     def catalog_service(self, entry: Entry) -> bytes:
-        """An instance of ``service:NAME``, as the catalog shows it."""
+        """Renders an instance of ``service:NAME`` for ``/v1/catalog/service``."""
         assert isinstance(entry.value, ServiceInstance)
         return encode_json(catalog_service_record(entry.value.node, entry.value.service, self.datacenter))
 
     def instance(self, entry: Entry) -> bytes:
-        """An instance of ``service:NAME`` with its checks, as health shows it."""
+        """Renders an instance of ``service:NAME`` with its checks, for ``/v1/health/service``."""
         assert isinstance(entry.value, ServiceInstance)
         return encode_json(instance_record(entry.value, self.datacenter))
 
 
 def summary(entry: Entry) -> bytes:
-    """A service of ``services``: name and tags, as a member of a JSON object."""
+    """Renders the name and tags of a service of ``services``, as a member of a JSON object."""
     assert isinstance(entry.value, ServiceSummary)
     return encode_json(entry.value.name) + b":" + encode_json(entry.value.tags)
 
 
 def node_service(entry: Entry) -> bytes:
-    """A service of ``node:NAME``; empty bytes for other entries of the node."""
+    """Renders a service of ``node:NAME``. Returns empty bytes for the node's other entries."""
     return encode_json(service_record(entry.value)) if isinstance(entry.value, Service) else b""
 
 
 def check(entry: Entry) -> bytes:
-    """A check of ``checks:STATE`` or of ``node:NAME``; empty bytes for other entries of the node."""
+    """Renders a check of ``checks:STATE`` or of ``node:NAME``. Returns empty bytes for the node's other entries."""
     return encode_json(check_record(entry.value)) if isinstance(entry.value, Check) else b""
 
 
 def instance_checks(entry: Entry) -> tuple[tuple[Check, bytes], ...]:
-    """The service checks of an instance of ``service:NAME``, without those of its node, each with its JSON."""
+    """Returns the service checks of an instance of ``service:NAME``, without those of its node, each with its JSON."""
     assert isinstance(entry.value, ServiceInstance)
     return tuple((own, encode_json(check_record(own))) for own in entry.value.checks if own.service_id)

@@ -1,7 +1,7 @@
-"""Counts over all instances, which a server makes: ``/v1/operator/usage`` and ``/v1/internal/ui/services``.
+"""Endpoints for counts over all instances, which a server computes: ``/v1/operator/usage`` and ``/v1/internal/ui/services``.
 
 https://developer.hashicorp.com/consul/api-docs/operator/usage. The second path is not documented, but inventories use it; its fields are
-those that Consul 1.8.7 answers, and ``Datacenter``.
+those that Consul 1.8.7 returns, plus ``Datacenter``.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from rostra.v1 import catalog_pb2
 
 
 class InventoryReads(Subject):
-    """The catalog decides what the token of a request may see."""
+    """The endpoints for usage and the service inventory. The catalog filters the results by the request's token."""
 
     def routes(self) -> Sequence[Route]:
         blocking = ("dc", "stale", "consistent", "index", "wait")
@@ -40,8 +40,8 @@ class InventoryReads(Subject):
         ]  # fmt: skip
 
     async def usage(self, request: Request) -> HttpResponse:
-        """With ``?global``, the index is that of the datacenter that is asked. The request fails if another one does not answer, because a
-        sum without it would look complete."""
+        """Returns the usage counts. With ``?global``, they cover all datacenters, and the index is that of the requested one. The request
+        fails if any datacenter does not respond, because a partial sum would look complete."""
         options, asked = self._read_options(request), self._datacenter(request)
         with self._slot(options):
             result = await self._servers(request).get_usage(options)
@@ -78,7 +78,7 @@ class InventoryReads(Subject):
         return ReadOptions(options.consistency, options.index, options.wait_s)
 
     def _slot(self, options: ReadOptions) -> AbstractContextManager[None]:
-        """A blocking query takes one of the slots that all of them share."""
+        """Returns a context that occupies one of the shared query slots if the read is a blocking query."""
         return self._query_slots if options.wait_index else nullcontext()
 
 

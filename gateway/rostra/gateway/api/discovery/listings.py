@@ -1,4 +1,8 @@
-"""The lists of ``lookups`` for reads without a view: what a catalog selects, and the JSON of each page in one call of the encoder."""
+"""Describes how the lists of ``lookups`` are read without a view, for lists that are too large for one.
+
+Each function returns a ``Listing``: the records that the catalog must select, and a function that renders a page of them in one encoder
+call.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,7 @@ def service_checks(conditions: Conditions, topic: Topic) -> Listing:
 
 
 def state_checks(conditions: Conditions, topic: Topic, *, is_known: bool) -> Listing:
-    """The list for an unknown state is empty, but has the index of ``topic``."""
+    """Returns the listing of checks in a state. For an unknown state, the list is empty, but has the index of ``topic``."""
 
     def render(page: Page) -> bytes:
         return encode_json([check_record(check) for check in page] if is_known else [])

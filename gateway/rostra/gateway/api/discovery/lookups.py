@@ -1,4 +1,9 @@
-"""The lookups of catalog and health reads."""
+"""The lookups for catalog and health reads.
+
+A ``Lookup`` is a read as a pure function: it names the topics that a response needs, selects rows from their views, and joins them into
+JSON. A ``rows`` function yields None for each skipped entry, so that its caller can yield to the event loop. ``render_all`` is a shortcut
+for reads without conditions, and ``listing`` reads the same list without views.
+"""
 
 from __future__ import annotations
 
@@ -41,8 +46,8 @@ def nodes(render: Fragments, meta: Pairs = ()) -> Lookup:
 
 
 def _last_change_of_instance(views: Views) -> int:
-    """Programs such as Spring Cloud Consul watch the index of the list of services to learn that instances changed. Unlike the index of the
-    view, this leaves out the services that the token may not see."""
+    """Returns the index of the last change to an instance. Applications such as Spring Cloud Consul watch the index of the service list to
+    learn that instances changed. Unlike the index of the view, this one ignores the services that the token may not see."""
     return max((entry.index for entry in views[0].entries()), default=0)
 
 
@@ -65,7 +70,7 @@ def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match 
     """``/v1/catalog/services`` with ``node-meta``, or with a filter ``text`` on instances. Lists those of the services ``names`` that have
     matching instances, with the tags of these instances.
 
-    A service that was registered since is missing, but wakes a blocking query. The caller must look up the names again.
+    A service that was registered after ``names`` was read is missing, but wakes a blocking query. The caller must look up the names again.
     """
     topics = (SERVICES_WITH_INSTANCES, *(Topic(TopicKind.SERVICE, name) for name in names))
     conditions = Conditions.of(node_meta=meta)
@@ -96,7 +101,7 @@ def health_service(render: Fragments, name: str, tags: tuple[str, ...], meta: Pa
 
 def _instances(render: Fragments, name: str, tags: tuple[str, ...], meta: Pairs, *, with_checks: bool, passing: bool) -> Lookup:
     topic = Topic(TopicKind.SERVICE, name)
-    make = _of_any_service.__wrapped__ if tags or meta else _of_any_service  # these can be long, so they are not cached
+    make = _of_any_service.__wrapped__ if tags or meta else _of_any_service  # tags and metadata can be long, so such lookups are not cached
     lookup, listing_of = make(render, tags, meta, with_checks, passing)
     return replace(lookup, topics=(topic,), listing=partial(listing_of, topic))
 
@@ -105,7 +110,8 @@ def _instances(render: Fragments, name: str, tags: tuple[str, ...], meta: Pairs,
 def _of_any_service(
     renderers: Fragments, tags: tuple[str, ...], meta: Pairs, with_checks: bool, passing: bool
 ) -> tuple[Lookup, Callable[[Topic], Listing]]:
-    """What the lookups of instances share. Closures for each name would be most of the objects that a first read leaves behind."""
+    """Returns the parts of an instance lookup that are independent of the service name. They are cached, because closures for each name
+    would be most of the objects that a first read leaves behind."""
     conditions = Conditions.of(tags, meta, passing_only=passing)
     render = renderers.instance if with_checks else renderers.catalog_service
     listing = listings.health_service if with_checks else listings.catalog_service
@@ -121,7 +127,7 @@ def _of_any_service(
 
 
 def service_checks(name: str, meta: Pairs) -> Lookup:
-    """``/v1/health/checks/NAME``: the checks of the service, without those of its nodes."""
+    """``/v1/health/checks/NAME``: lists the checks of the service, without those of its nodes."""
     conditions = Conditions.of(node_meta=meta)
 
     def rows(views: Views) -> Iterable[Row | None]:

@@ -1,7 +1,5 @@
-"""``/v1/catalog/maintenance``: maintenance of any node. Consul has no such endpoint.
-
-It is no parameter of ``/v1/agent/maintenance``, because an older agent would ignore that, and take its own node out of use.
-"""
+"""This is not a parameter of ``/v1/agent/maintenance``, because an older agent would ignore the parameter and put its own node into
+maintenance."""
 
 from __future__ import annotations
 
@@ -19,7 +17,7 @@ from rostra.views.streams.writes import NOT_DONE
 
 
 class MaintenanceEndpoints(Subject):
-    """The leader judges the token."""
+    """The endpoint for maintenance of any node. The leader authorizes the request."""
 
     def routes(self) -> Sequence[Route]:
         refusals = {
@@ -36,7 +34,7 @@ class MaintenanceEndpoints(Subject):
     async def order(self, request: Request) -> HttpResponse:
         node, parameters = required(request.tail, "node name"), request.parameters
         enable = required_flag(parameters, "enable")
-        # An empty variable in a script must not take the whole node out of use.
+        # An empty variable in a script must not put the whole node into maintenance.
         service_id = required(parameters.get("service"), "service ID") if "service" in parameters else ""
         try:
             await self._backends.maintenance.of(self._other(request)).order(

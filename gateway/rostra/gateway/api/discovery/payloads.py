@@ -1,9 +1,9 @@
-"""The bodies of writes, in Consul's spelling.
+"""The request bodies of catalog and agent registrations, with Consul's field names.
 
 https://developer.hashicorp.com/consul/api-docs/catalog#register-entity, …/agent/service#register-service, …/agent/check#register-check
 
-Clients send the fields of their own Consul version, and some programs send back what a read returned. ``Body`` describes the fields that
-are accepted without effect.
+Clients send the fields of their own Consul version, and some applications send back what a read returned. ``Body`` describes the fields
+that are accepted without effect.
 """
 
 from __future__ import annotations
@@ -215,7 +215,7 @@ class AgentCheckBody(Body):
     failures_before_warning: Count = 0
     output_max_size: Count = 0
     definition: DefinitionBody = field(default_factory=DefinitionBody)
-    """Reads show the definition under this name, so a program may send it back here."""
+    """Reads show the definition under this name, so a client may send it back here."""
 
 
 class AgentServiceBody(Body):

@@ -1,10 +1,10 @@
-"""The JSON objects of catalog and health answers, and their conversion from domain values. Order and spelling of the fields are Consul's.
+"""The JSON objects of catalog and health responses, and their conversion from domain values. Order and spelling of the fields are Consul's.
 
 https://developer.hashicorp.com/consul/api-docs/catalog and …/health show each object. Whether a missing value is null, empty or left out
 follows the responses of a real Consul 1.8.7.
 
-A list converts 100,000 records. So their builders pass arguments by position, call nothing for a field that is not set, and share the maps
-of the domain values, which must not be changed.
+A list may have 100,000 records. For speed, the builders therefore pass arguments by position, call nothing for a field that is not set, and
+share the maps of the domain values, which must not be changed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from rostra.common.text.durations import format_go_duration
 from rostra.gateway.api.discovery.check_fields import copier, with_all_kinds
 
 _NO_PROXY: Final = Raw(b'{"MeshGateway":{},"Expose":{}}')
-"""Consul's clients expect the object."""
+"""The value of ``Proxy`` for a service without one. Consul's clients expect this object."""
 
 
 class LocalityRecord(Struct, rename="pascal"):
@@ -95,7 +95,7 @@ class CatalogServiceRecord(Struct, rename="pascal", gc=False):
 
 
 class ServiceRecord(Struct, rename="pascal", gc=False):
-    """The ``Service`` of a health answer, and an item of ``/v1/catalog/node/NAME``."""
+    """The ``Service`` of a health response, and an item of ``/v1/catalog/node/NAME``."""
 
     kind: str | UnsetType
     id: str = field(name="ID")
@@ -174,7 +174,7 @@ class DefinitionRecord(Struct, rename="pascal", omit_defaults=True):
 
 
 class CheckRecord(Struct, rename="pascal", gc=False):
-    """An item of a health answer."""
+    """A check in a health response."""
 
     node: str
     check_id: str = field(name="CheckID")

@@ -1,4 +1,4 @@
-"""Converts the bodies of writes to domain values."""
+"""Converts the bodies of registration requests (``payloads``) to domain values, with Consul's defaults and error texts."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _NUMBER: Final = r"(?:\d+\.?\d*|\.\d+)"
 _UNREAD_UNIT: Final = re.compile(rf"[-+]?(?:{_NUMBER}(?:{'|'.join(_UNITS)}))*{_NUMBER}([^\d.]*)")
 _NO_DEFINITION_BODY: Final = DefinitionBody()
 BAD_STATUS: Final = "Status for checks must 'passing', 'warning', 'critical'"
-"""Consul's text for a check that is registered with its service."""
+"""Consul's error for an invalid status in a check that is registered with its service."""
 NO_SESSION_CHECKS: Final = "a check cannot follow a session; use a TTL check"
 
 _from_agent_check = copier(AgentCheckBody, CheckDefinition)
@@ -58,7 +58,7 @@ _from_definition = copier(DefinitionBody, CheckDefinition)
 
 
 def registration(body: RegisterBody) -> Registration:
-    """The command for ``PUT /v1/catalog/register``. The catalog validates it, so that the same rules apply to every interface."""
+    """Returns the command for ``PUT /v1/catalog/register``. The catalog validates it, so that the same rules apply to every interface."""
     node = Node(body.node, body.address, body.id, body.tagged_addresses, body.node_meta, locality=locality(body.locality))
     service = catalog_service(body.service) if body.service else None
     checks = tuple(catalog_check(check, body.node) for check in ([body.check] if body.check else []) + body.checks)
@@ -68,7 +68,7 @@ def registration(body: RegisterBody) -> Registration:
 
 
 def deregistration(body: DeregisterBody) -> Deregistration:
-    """The command for ``PUT /v1/catalog/deregister``."""
+    """Returns the command for ``PUT /v1/catalog/deregister``."""
     return Deregistration(body.node, body.service_id, body.check_id)
 
 
@@ -104,8 +104,8 @@ def locality(body: LocalityBody | None) -> Locality | None:
 
 
 def catalog_check(body: CatalogCheckBody, node: str) -> Check:
-    """A check of a catalog registration. Without a status it is critical. Newer Consul versions show interval and timeout outside the
-    definition too, so both places are accepted."""
+    """Converts a check of a catalog registration. Without a status it is critical. Newer Consul versions show interval and timeout outside
+    the definition too, so both locations are accepted."""
     definition = _catalog_definition(body.definition)
     if body.interval or body.timeout:
         interval_s, timeout_s = _not_negative(body.interval), _not_negative(body.timeout)
@@ -124,7 +124,7 @@ def catalog_check(body: CatalogCheckBody, node: str) -> Check:
 
 
 def agent_service(body: AgentServiceBody) -> tuple[Service, tuple[LocalCheck, ...]]:
-    """The service and checks for ``PUT /v1/agent/service/register``."""
+    """Returns the service and checks for ``PUT /v1/agent/service/register``."""
     if not body.name:
         raise HttpError(400, "Missing service name")
     check_service_meta(body.meta, "Invalid Service Meta")
@@ -135,7 +135,8 @@ def agent_service(body: AgentServiceBody) -> tuple[Service, tuple[LocalCheck, ..
 
 
 def local_check(body: AgentCheckBody, refusal: str = BAD_STATUS) -> LocalCheck:
-    """A check for the agent to run. The agent validates the combination of fields. ``refusal`` is the error text for an unknown status."""
+    """Converts a check for the agent to run. The agent validates the combination of fields. ``refusal`` is the error text for an unknown
+    status."""
     body = _with_shown(body)
     status = _local_status(body.status, refusal) if body.status else HealthStatus.CRITICAL
     same = dict(_from_agent_check(body))
@@ -153,7 +154,7 @@ def local_check(body: AgentCheckBody, refusal: str = BAD_STATUS) -> LocalCheck:
 
 
 def _with_shown(body: AgentCheckBody) -> AgentCheckBody:
-    """The check, with missing fields taken from its ``Definition``, where reads show them."""
+    """Returns the check with its unset fields filled from ``Definition``. Reads return them there, and clients may send that back."""
     if body.definition == _NO_DEFINITION_BODY:
         return body
     _refuse_session_name(body.definition)
@@ -163,7 +164,7 @@ def _with_shown(body: AgentCheckBody) -> AgentCheckBody:
 
 
 def check_status(text: str) -> HealthStatus:
-    """The status with this name. Raises 400 with Consul's text for an unknown one."""
+    """Returns the status with this name. Raises 400 with Consul's text for an unknown one."""
     try:
         return HealthStatus(text)
     except ValueError:
@@ -197,7 +198,8 @@ def _catalog_definition(body: DefinitionBody) -> CheckDefinition:
 
 
 def refuse_session_type(check: Check) -> None:
-    """Raises 400 for a session check. In Consul, it fails when its session ends. Here, it would show a dead instance as healthy."""
+    """Raises 400 for a session check. In Consul, it fails with its session. Here it would never fail, and show a dead instance as
+    healthy."""
     if check.type == "session":
         raise HttpError(400, f'The check "Type" "session" is not served: {NO_SESSION_CHECKS}')
 
@@ -216,8 +218,8 @@ def _addresses(bodies: dict[str, AddressBody]) -> dict[str, ServiceAddress]:
 
 
 def _weights(body: WeightsBody | None) -> Weights:
-    """The weights for an agent. Raises 400 with Consul's text for invalid ones. Two zeros mean the default, because some clients send every
-    field."""
+    """Converts weights for an agent. Raises 400 with Consul's text for invalid ones. Two zeros mean the default, because some clients send
+    every field."""
     if body is None or body in (WeightsBody(), WeightsBody(0, 0)):
         return Weights()
     passing, warning = 1 if body.passing is None else body.passing, body.warning or 0
@@ -231,7 +233,7 @@ def _weights(body: WeightsBody | None) -> Weights:
 
 
 def _catalog_weights(body: WeightsBody | None) -> Weights:
-    """The weights for the catalog. It uses the default for weights that an agent would refuse, as in Consul."""
+    """Converts weights for the catalog. As in Consul, weights that an agent would reject are replaced by the default."""
     try:
         return _weights(body)
     except HttpError:
@@ -239,12 +241,12 @@ def _catalog_weights(body: WeightsBody | None) -> Weights:
 
 
 def _not_negative(given: Duration) -> float:
-    """A duration for a field that a negative value leaves unset."""
+    """Returns a duration in seconds, for a field where a negative value means unset."""
     return max(0.0, _seconds(given))
 
 
 def _seconds(given: Duration) -> float:
-    """Seconds of a duration, which is given as text or as a number of nanoseconds. Consul accepts any length. Here a duration below one
+    """Converts a duration, given as text or as nanoseconds, to seconds. Consul accepts any length. Here a duration below one
     millisecond counts as one millisecond, and one above ten years as ten years."""
     if not given:
         return 0.0
@@ -259,7 +261,7 @@ def _seconds(given: Duration) -> float:
 
 
 def duration_problem(given: str) -> str:
-    """Consul's text for an invalid duration."""
+    """Returns Consul's error text for an invalid duration."""
     found = _UNREAD_UNIT.match(given)
     if found is None or found[1] in _UNITS:
         return f'invalid duration "{given}"'

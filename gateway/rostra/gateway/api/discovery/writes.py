@@ -23,8 +23,8 @@ from rostra.views.reader import Outcome
 
 
 class CatalogWrites(Subject):
-    """A refused write changes nothing. After the response ``true``, the write is on disk at a majority of the servers, and reads here show
-    it."""
+    """The endpoints that register and deregister. A rejected write changes nothing. Once the response is ``true``, the write is on disk at
+    a majority of the servers, and reads at this agent reflect it."""
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, parameters=("dc",), checks=DEFAULT_PLACE, responses=ANSWERS_JSON)

@@ -1,4 +1,5 @@
-"""``/v1/kv-history`` and ``/v1/operator/kv-history`` (docs/reference/key-history.md). Consul has no such endpoints."""
+"""``/v1/kv-history`` lists and purges earlier versions of keys, and ``/v1/operator/kv-history`` manages the prefixes that keep them
+(docs/reference/key-history.md). Consul has no such endpoints."""
 
 from __future__ import annotations
 
@@ -88,7 +89,7 @@ class HistoryEndpoints(Subject):
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % found.meta.index)])
 
     async def change(self, verb: keys_pb2.HistoryVerb.ValueType, path: str, request: Request) -> HttpResponse:
-        if "recurse" in request.parameters and verb == keys_pb2.HISTORY_VERB_PURGE:  # or secrets would seem to be gone
+        if "recurse" in request.parameters and verb == keys_pb2.HISTORY_VERB_PURGE:  # if it were ignored, secrets would seem to be purged
             raise BadRequest("recurse is not possible: purge each key", field="recurse")
         keep = _number(request, "keep", 1, MAX_KEEP) if "keep" in request.parameters else 0
         change = keys_pb2.HistoryChange(verb=verb, key=_name(request, path), keep=keep)

@@ -1,7 +1,7 @@
 """Lists of keys: ``?recurse`` and ``?keys`` (https://developer.hashicorp.com/consul/api-docs/kv#read-key).
 
-A list may be long. It arrives in parts, and each is encoded and sent before the next, so that other requests are answered in between. A
-short list is a usual answer with its length.
+A list may be long. It arrives from the catalog in parts, and each is encoded and sent before the next, so that other requests are served in
+between. A short list is sent as an ordinary response with ``Content-Length``.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from rostra.gateway.reads.reads import contact_headers
 
 PIECE_BYTES: Final = 64 * 1024
 PIECE_ITEMS: Final = 1024
-"""A piece, which is sent in one call, ends with the part that reaches one of these limits."""
+"""Parts are collected into a chunk until one of these limits is reached. Each chunk is sent in one call."""
 MAX_PAGE: Final = 2**32 - 1
 
 
 async def list_keys(keys: KeyValueClient, request: Request, consistency: Consistency, *, pretty: bool) -> HttpResponse | StreamedResponse:
-    """The response to ``?recurse`` or ``?keys``. The parameters ``start-after`` and ``limit`` select a part of the list; Consul has no such
-    parameters."""
+    """Returns the response to ``?recurse`` or ``?keys``. The parameters ``start-after`` and ``limit`` select a part of the list; Consul has
+    no such parameters."""
     parameters, prefix = request.parameters, key_of(request)
     names_only = "keys" in parameters
-    time_slice = await begin_request()  # before the catalog begins, so that it does not run ahead of the encoding
+    time_slice = await begin_request()  # before the catalog starts, so that it does not run ahead of the encoding
     found = await keys.list(
         prefix,
         consistency,
@@ -54,7 +54,7 @@ async def list_keys(keys: KeyValueClient, request: Request, consistency: Consist
 
 
 def _limit(parameters: Parameters) -> int:
-    """The largest number of items; 0 for no limit."""
+    """Returns the maximum number of items, or 0 for no limit."""
     text = parameters.get("limit")
     limit = parse_index(text) if text else 0
     if limit is None or limit > MAX_PAGE:
@@ -65,7 +65,7 @@ def _limit(parameters: Parameters) -> int:
 async def _pieces(
     parts: AsyncGenerator[Sequence[KeyValue], None], time_slice: TimeSlice, *, names_only: bool
 ) -> AsyncGenerator[list[bytes], None]:
-    """The encoded items in pieces. The names or records of a part are one item, with commas between them."""
+    """Yields the encoded list in chunks. Each item of a chunk holds the names or records of one part, separated by commas."""
     piece: list[bytes] = []
     size, count, is_first = 0, 0, True
     try:
@@ -88,7 +88,7 @@ async def _pieces(
 async def _stream(
     first: list[bytes], second: list[bytes], others: AsyncGenerator[list[bytes], None], *, pretty: bool
 ) -> AsyncIterator[bytes]:
-    """The JSON list of all items."""
+    """Yields the JSON list of all items."""
     try:
         yield _inner(first, pretty=pretty, start=b"[")
         yield _inner(second, pretty=pretty, start=b",")
@@ -100,7 +100,7 @@ async def _stream(
 
 
 def _inner(items: list[bytes], *, pretty: bool, start: bytes) -> bytes:
-    """The items without the brackets around the list, behind ``start``."""
+    """Returns ``start`` followed by the items, without the list's brackets."""
     if not pretty:
         return start + b",".join(items)
     return start + indent_json(join_list(items))[1:-3]

@@ -1,6 +1,7 @@
-"""Reads of keys and sessions from views, as pure functions: which topic a response needs, and how it is made (see ``lookups``).
+"""The lookups for reads of keys and sessions. A ``Lookup`` is a pure function: it names the topics that a response needs, selects rows from
+their views, and joins them into the response.
 
-A server of version 0.2 sends a larger topic than that of a lookup (``for_older_server``). So each lookup selects its rows itself.
+A server of version 0.2 sends a larger topic than the requested one (``for_older_server``). Each lookup therefore filters its rows itself.
 """
 
 from __future__ import annotations
@@ -18,13 +19,13 @@ from rostra.gateway.reads.lookup import Lookup, Row, Views
 
 
 def render_key(entry: Entry) -> bytes:
-    """A key of ``key:NAME`` or ``keys:PREFIX``."""
+    """Renders a key of ``key:NAME`` or ``keys:PREFIX``."""
     assert isinstance(entry.value, KeyValue)
     return key_json(entry.value)
 
 
 def render_session(entry: Entry) -> bytes:
-    """A session of ``sessions``."""
+    """Renders a session of ``sessions``."""
     assert isinstance(entry.value, Session)
     return session_json(entry.value)
 
@@ -41,7 +42,8 @@ def key(name: bytes, *, is_raw: bool) -> Lookup:
         return b"".join(encoded) if is_raw else list_body(encoded)
 
     def since(views: Views) -> int:
-        """A key that was restored from Consul's file is older than its view. Clients have the index of the key."""
+        """Returns the key's modify index, which is the index that clients hold. For a key restored from a Consul snapshot, it is below that
+        of the view."""
         return next((entry.value.modify_index for entry in views[0].entries() if isinstance(entry.value, KeyValue)), 0)
 
     return Lookup((key_topic(name),), ("key", is_raw), rows, shape, present=raw_response if is_raw else list_response, since=since)
@@ -61,8 +63,8 @@ def key_tree(prefix: bytes) -> Lookup:
 
 
 def key_names(prefix: bytes, separator: bytes) -> Lookup:
-    """``/v1/kv/PREFIX?keys``. Like in Consul, a query wakes when a value changes, although the response does not show it. So the body
-    begins with the index of the view."""
+    """``/v1/kv/PREFIX?keys``. As in Consul, a query wakes when a value changes, although the response does not show it. So the body
+    starts with the index of the view."""
 
     def rows(views: Views) -> Iterable[Row]:
         last = None
@@ -73,7 +75,7 @@ def key_names(prefix: bytes, separator: bytes) -> Lookup:
                 yield Row(entry.value, "", key_name(name))
 
     def shape(views: Views, names: list[bytes]) -> bytes:
-        """Only the whole store may have an empty list; other prefixes without keys are 404."""
+        """Joins the names. Only the empty prefix returns an empty list; other prefixes without keys get a 404."""
         return b"%d\n" % views[0].index + (join_list(names) if names or not prefix else b"")
 
     def present(body: bytes, pretty: bool, headers: Sequence[Header]) -> HttpResponse:
@@ -83,7 +85,8 @@ def key_names(prefix: bytes, separator: bytes) -> Lookup:
 
 
 def either(first: Lookup, second: Lookup) -> Lookup:
-    """The response of ``first`` while its topic has keys, else that of ``second``. Both are of one kind, and have one topic."""
+    """Returns a lookup that uses ``first`` while its topic has keys, and ``second`` otherwise. Both must be of the same kind and have one
+    topic each."""
 
     def chosen(views: Views) -> tuple[Lookup, Views]:
         return (first, views[:1]) if len(views[0]) else (second, views[1:])

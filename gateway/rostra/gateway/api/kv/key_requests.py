@@ -1,8 +1,8 @@
-"""Reads the requests of ``/v1/kv``: which key, and what to do with it. Statuses and texts of refusals are Consul's.
+"""Parses the requests of ``/v1/kv`` into a key and an operation. Error statuses and texts are Consul's.
 
-A key is what the client wrote behind ``/v1/kv/``, decoded once, as bytes: ``//``, ``..`` and a slash at the start belong to it, and it need
-not be UTF-8. Consul redirects such a name to its clean form, and a client that follows the redirect writes an empty value. So only reads
-use the clean form here, and only if they find nothing under the name itself.
+A key is the path after ``/v1/kv/``, percent-decoded once, as bytes. ``//``, ``..`` and a leading slash are part of it, and it need not be
+UTF-8. Consul redirects such a name to its *clean* form, without those segments, and a client that follows the redirect writes an empty
+value. So only reads use the clean form here, and only if they find nothing under the name itself.
 """
 
 from __future__ import annotations
@@ -22,19 +22,21 @@ _CONDITIONS: Final = {"cas": KeyVerb.CAS, "acquire": KeyVerb.LOCK, "release": Ke
 
 
 def key_of(request: Request) -> bytes:
-    """The key or prefix in the path."""
+    """Returns the key or prefix in the path."""
     raw = request.raw_path
     return (unquote_to_bytes(raw) if b"%" in raw else raw)[len(PREFIX) :]
 
 
 def plain_key(raw_path: bytes) -> bytes | None:
-    """The key or prefix in the path; None if it has empty, ``.`` or ``..`` segments, so that a read may have to try its clean form."""
+    """Returns the key or prefix in the path. Returns None if it has empty, ``.`` or ``..`` segments, because a read may then have to try
+    its clean form too."""
     path = unquote_to_bytes(raw_path) if b"%" in raw_path else raw_path
     return path[len(PREFIX) :] if clean_path(path) == path else None
 
 
 def with_clean_key(request: Request) -> Request | None:
-    """The request for the name without empty, ``.`` and ``..`` segments. None if the name has none, or if nothing of it remains."""
+    """Returns a copy of the request whose key has no empty, ``.`` or ``..`` segments. Returns None if the key has none, or if nothing of it
+    would remain."""
     path = PREFIX + key_of(request)
     clean = clean_path(path)
     if clean == path or not clean.startswith(PREFIX) or (clean == PREFIX and not is_list(request.parameters)):
@@ -48,12 +50,12 @@ def is_list(parameters: Parameters) -> bool:
 
 
 def separator_of(parameters: Parameters) -> bytes:
-    """The separator for ``?keys``. Old clients send it as ``seperator``."""
+    """Returns the separator for ``?keys``. Old clients send it as ``seperator``."""
     return parameters.get("separator", parameters.get("seperator")).encode()
 
 
 def required_key(request: Request) -> bytes:
-    """The key in the path. Raises 400 if there is none."""
+    """Returns the key in the path. Raises 400 if there is none."""
     key = key_of(request)
     if not key:
         raise HttpError(400, "Missing key name")
@@ -61,7 +63,7 @@ def required_key(request: Request) -> bytes:
 
 
 def put_operation(request: Request) -> KeyOperation:
-    """What a PUT does: https://developer.hashicorp.com/consul/api-docs/kv#create-update-key"""
+    """Returns the operation for a PUT: https://developer.hashicorp.com/consul/api-docs/kv#create-update-key"""
     key, parameters = required_key(request), request.parameters
     if not parameters:
         return KeyOperation(KeyVerb.SET, key, request.body)
@@ -81,7 +83,7 @@ def put_operation(request: Request) -> KeyOperation:
 
 
 def delete_operation(request: Request) -> KeyOperation:
-    """What a DELETE does: https://developer.hashicorp.com/consul/api-docs/kv#delete-key"""
+    """Returns the operation for a DELETE: https://developer.hashicorp.com/consul/api-docs/kv#delete-key"""
     parameters = request.parameters
     if "recurse" in parameters:
         _only_one(parameters, "cas", "recurse")
@@ -93,7 +95,7 @@ def delete_operation(request: Request) -> KeyOperation:
 
 
 def _only_one(parameters: Parameters, *names: str) -> list[str]:
-    """Those of ``names`` that are given. Raises 400 if there are several."""
+    """Returns those of ``names`` that are given. Raises 400 if there are several."""
     given = [name for name in names if name in parameters]
     if len(given) > 1:
         raise HttpError(400, f"Conflicting flags: {parameters.encoded()}")
@@ -101,7 +103,8 @@ def _only_one(parameters: Parameters, *names: str) -> list[str]:
 
 
 def _number(parameters: Parameters, name: str) -> int:
-    """A decimal number of 64 bits. Clients match the texts of Consul, which come from its runtime, with status 500."""
+    """Parses an unsigned 64-bit decimal number. Errors have status 500 and the texts of Go's ``strconv``, as in Consul, because clients
+    match them."""
     text = parameters.get(name)
     if not (text.isascii() and text.isdigit()):
         raise HttpError(500, f"strconv.ParseUint: parsing {quoted(text)}: invalid syntax")
@@ -113,6 +116,6 @@ def _number(parameters: Parameters, name: str) -> int:
 
 
 def quoted(text: str) -> str:
-    """The text in double quotes, with escapes for what cannot be printed."""
+    """Returns the text in double quotes, with unprintable characters escaped."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return '"' + "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in escaped) + '"'

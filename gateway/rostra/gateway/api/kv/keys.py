@@ -1,7 +1,7 @@
 """``/v1/kv``: https://developer.hashicorp.com/consul/api-docs/kv
 
-Reads that do not block ask the catalog: ``server/plain_reads`` for single keys and short lists, ``key_lists`` for other lists. Blocking
-queries use the views, which have only keys that somebody watches.
+Reads that do not block query the catalog: ``server/plain_reads`` for single keys and short lists, ``key_lists`` for other lists. Blocking
+queries use the views, which hold only the watched keys.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from rostra.views.reader import Outcome
 
 
 class KeyEndpoints(Subject):
-    """``catalog`` answers the blocking queries."""
+    """The endpoints of ``/v1/kv``. ``catalog`` serves their blocking queries from views."""
 
     def __init__(self, context: Context, catalog: CatalogRoutes) -> None:
         super().__init__(context)
@@ -56,7 +56,8 @@ class KeyEndpoints(Subject):
         ]  # fmt: skip
 
     def read(self, request: Request) -> KeyForm | Read | None:
-        """Prepares the read of a key or a whole list, or a blocking read, of this datacenter. Returns None for others."""
+        """Prepares a read in this datacenter: of one key, of a whole list, or a blocking query. Returns None for other reads, which ``get``
+        handles."""
         options, parameters = self._options(request), request.parameters
         if options.index:
             return self._catalog.read(watched.keys, request)
@@ -65,7 +66,7 @@ class KeyEndpoints(Subject):
         return self._form(request, options)
 
     async def get(self, request: Request) -> HttpResponse | StreamedResponse:
-        """All reads."""
+        """Serves any read. If nothing is found under a key with empty, ``.`` or ``..`` segments, tries the key without them."""
         options = self._options(request)
         if options.index:
             return await self._catalog.handle(watched.keys, request)
@@ -82,7 +83,7 @@ class KeyEndpoints(Subject):
         return response
 
     async def _ask(self, request: Request, options: ReadOptions) -> HttpResponse | StreamedResponse:
-        """A read that does not block, of exactly the name in the request."""
+        """Serves a non-blocking read of exactly the name in the request."""
         datacenter = self._other(request)
         if is_list(request.parameters):
             return await list_keys(
@@ -108,7 +109,7 @@ class KeyEndpoints(Subject):
         )
 
     def _written(self, request: Request, _: KeyOperation, outcome: Outcome) -> HttpResponse:
-        """The response is ``true`` with the index of the write, or ``false`` with the reason."""
+        """Returns ``true`` with the index of the write, or ``false`` with the reason in a header."""
         headers: list[Header]
         match outcome:
             case int():

@@ -20,7 +20,7 @@ class ServiceCheckRecord(Struct, rename="pascal"):
 
 
 class SessionRecord(Struct, rename="pascal"):
-    """An item of ``/v1/session/list``. ``checks`` is there only if the client used this old field for other checks than serfHealth."""
+    """An item of ``/v1/session/list``. ``checks`` is present only if the client used this old field for checks other than serfHealth."""
 
     id: str = field(name="ID")
     name: str
@@ -36,7 +36,7 @@ class SessionRecord(Struct, rename="pascal"):
 
 
 def session_json(session: Session) -> bytes:
-    """The record of a session. Checks from the old field are shown only there, although the session depends on them like on the others."""
+    """Encodes a session. Checks from the old field are shown only there, although the session depends on them like on the others."""
     from_old_field = (SERF_HEALTH, *(check for check in session.checks if check != SERF_HEALTH))
     node_checks = session.node_checks if session.node_checks != from_old_field else (SERF_HEALTH,)
     record = SessionRecord(
@@ -56,5 +56,5 @@ def session_json(session: Session) -> bytes:
 
 
 def sessions_response(body: bytes, pretty: bool, headers: Sequence[Header]) -> HttpResponse:
-    """The response with a list of sessions, which may be empty."""
+    """Returns the response with a list of sessions, which may be empty."""
     return json_response(indent_json(body) if pretty else body, headers=headers)

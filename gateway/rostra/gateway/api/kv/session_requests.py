@@ -1,6 +1,6 @@
-"""Reads the requests of ``/v1/session``: https://developer.hashicorp.com/consul/api-docs/session
+"""Parses the requests of ``/v1/session``: https://developer.hashicorp.com/consul/api-docs/session
 
-Statuses and texts of refusals are Consul's.
+Error statuses and texts are Consul's.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from rostra.gateway.http.response import Header, HttpError
 
 DEFAULT_LOCK_DELAY_NS: Final = 15 * 10**9
 MAX_LOCK_DELAY_NS: Final = 60 * 10**9
-"""Consul stores longer delays, but ends them after this time too."""
+"""Consul stores longer delays, but cuts them off after this time too."""
 SHORTEST_NS: Final = 1000
-"""A smaller number is in seconds."""
+"""A numeric ``LockDelay`` below this is in seconds; otherwise it is in nanoseconds."""
 UUID_LENGTH: Final = 36
 _NOT_HEXADECIMAL: Final = re.compile(r"[^0-9a-fA-F-]")
 
@@ -49,11 +49,12 @@ class SessionBody(Body, forbid_unknown_fields=False):
 
 
 def names_node(body: bytes) -> bool:
+    """Whether the body of a new session specifies a node."""
     return bool(body.strip()) and decode_body(body, SessionBody).node is not UNSET
 
 
 def new_session(body: bytes, agent_node: str) -> Session:
-    """The session that a client wants, without an ID. Its node is that of the agent unless it names one."""
+    """Parses a new session, which has no ID yet. Its node is the agent's unless the body names one."""
     wish = decode_body(body if body.strip() else b"{}", SessionBody)
     lock_delay_ns = _lock_delay_ns(wish.lock_delay)
     node = agent_node if wish.node is UNSET else wish.node
@@ -74,9 +75,9 @@ def new_session(body: bytes, agent_node: str) -> Session:
 
 
 def _checks(wish: SessionBody) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The checks of the node that the session depends on, and the value of the old field ``Checks`` to show.
+    """Returns the node checks that the session depends on, and the value to return in the old field ``Checks``.
 
-    Without ``NodeChecks``, serfHealth counts. An empty list in one of the two means no check. The catalog binds the old field too.
+    ``NodeChecks`` defaults to serfHealth. An empty list in either field means no checks. The catalog enforces the old field too.
     """
     if wish.checks is UNSET:
         return (SERF_HEALTH,) if wish.node_checks is UNSET else tuple(wish.node_checks), ()
@@ -96,7 +97,7 @@ def _behavior(text: str) -> SessionBehavior:
 
 
 def _ttl(text: str) -> str:
-    """The time to live as it was written. The catalog checks its length."""
+    """Validates the syntax of a TTL, and returns it unchanged. The catalog checks its range."""
     try:
         parse_duration(text or "0")
     except ValueError:
@@ -105,7 +106,8 @@ def _ttl(text: str) -> str:
 
 
 def _lock_delay_ns(wish: object) -> int:
-    """Nanoseconds. A number below 1000 is in seconds, and a fraction is cut off. Values without a meaning are no delay, as in Consul."""
+    """Returns the lock delay in nanoseconds. A number below 1000 is in seconds, and a fraction is truncated. As in Consul, a value of
+    another type means no delay."""
     if wish is None:
         return DEFAULT_LOCK_DELAY_NS
     if isinstance(wish, str):
@@ -124,7 +126,7 @@ def _lock_delay_ns(wish: object) -> int:
 
 
 def session_id(text: str, headers: Sequence[Header] = ()) -> str:
-    """An ID in lower case. Raises an error with Consul's text and these headers if it is not a UUID."""
+    """Returns a session ID in lower case. Raises an error with Consul's text and these headers if it is not a UUID."""
     if len(text) != UUID_LENGTH:
         raise HttpError(500, "failed session lookup: index error: UUID must be 36 characters", headers)
     if wrong := _NOT_HEXADECIMAL.search(text):
@@ -134,7 +136,7 @@ def session_id(text: str, headers: Sequence[Header] = ()) -> str:
 
 
 def required_session_id(text: str, headers: Sequence[Header] = ()) -> str:
-    """The ID in a path. Raises 400 if there is none."""
+    """Returns the session ID from a path. Raises 400 if there is none."""
     if not text:
         raise HttpError(400, "Missing session")
     return session_id(text, headers)

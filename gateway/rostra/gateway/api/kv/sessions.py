@@ -1,4 +1,4 @@
-"""``/v1/session``. Views answer the reads (``watched``). https://developer.hashicorp.com/consul/api-docs/session"""
+"""``/v1/session``. Reads are served from views (``watched``). https://developer.hashicorp.com/consul/api-docs/session"""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from rostra.gateway.http.response import HttpError, HttpResponse
 
 
 class SessionEndpoints(Subject):
-    """A refused write changes nothing."""
+    """The endpoints for sessions. A rejected write changes nothing."""
 
     def routes(self, catalog: CatalogRoutes) -> Sequence[Route]:
         write = partial(Route, permissions=(Right(Resource.SESSION, WRITE, On.ELSEWHERE),), parameters=("dc",),
@@ -38,7 +38,8 @@ class SessionEndpoints(Subject):
         ]
 
     async def create(self, request: Request) -> HttpResponse:
-        """At a replica, the default node is the client's virtual node. If that cannot take the session, it is a server."""
+        """Creates a session. At a replica (a gateway without a node), the default node is a virtual node for the client, or a server's node
+        if the virtual node cannot hold the session."""
         replica = self._backends.replica
         if replica is not None and not self._other(request) and not names_node(request.body):
             replica.note_client(request.client, request.headers)
@@ -49,12 +50,12 @@ class SessionEndpoints(Subject):
         return self._json(request, {"ID": session_id})
 
     async def destroy(self, request: Request) -> HttpResponse:
-        """Answers ``true`` also for an unknown session."""
+        """Destroys a session. Returns ``true`` also for an unknown one."""
         await refused_as_in_consul(self._backends.sessions.of(self._other(request)).destroy(required_session_id(request.tail)))
         return self._json(request, True)
 
     async def renew(self, request: Request) -> HttpResponse:
-        """The header says when the session really ends. By default that is after twice its time to live."""
+        """Renews a session. A header says when it really expires, which by default is after twice its TTL."""
         session_id = required_session_id(request.tail)
         try:
             session, ends_in_s = await self._backends.sessions.of(self._other(request)).renew(session_id)

@@ -1,4 +1,4 @@
-"""Reads the body of ``PUT /v1/txn``: https://developer.hashicorp.com/consul/api-docs/txn"""
+"""Parses the body of ``PUT /v1/txn``: https://developer.hashicorp.com/consul/api-docs/txn"""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from rostra.gateway.http.request import MAX_INDEX
 from rostra.gateway.http.response import HttpError
 
 Number = Annotated[int, Meta(ge=0)]
-"""A number of 64 bits; ``_in_range`` checks the upper end."""
+"""A number of 64 bits; ``_in_range`` checks the upper bound."""
 Base64 = Annotated[str, Meta(extra_json_schema={"contentEncoding": "base64"})]
 Byte = Annotated[int, Meta(ge=0, le=255)]
 
@@ -109,8 +109,8 @@ class OperationBody(Body):
 
 
 class ParsedTransaction(NamedTuple):
-    """A transaction, and the errors of operations with a verb that does not exist. ``only_reads`` as Consul sees it, which chooses the form
-    of the response."""
+    """A transaction, and the errors of operations with an unknown verb. ``only_reads`` is whether Consul would consider it read-only, which
+    determines the format of the response."""
 
     transaction: Transaction
     errors: Sequence[OperationError]
@@ -118,7 +118,7 @@ class ParsedTransaction(NamedTuple):
 
 
 def parse_transaction(body: bytes) -> ParsedTransaction:
-    """Raises 400 if the body is invalid, and 413 if it has too many operations."""
+    """Parses the body. Raises 400 if the body is invalid, and 413 if it has too many operations."""
     bodies = decode_body(body, list[OperationBody], "Failed to parse body: ")
     if len(bodies) > MAX_OPERATIONS:
         raise HttpError(413, f"Transaction contains too many operations ({len(bodies)} > {MAX_OPERATIONS})")
@@ -152,7 +152,7 @@ def _verb(verbs: Callable[[str], V], kind: str, text: str) -> V:
 
 
 def _operation(body: OperationBody, number: int) -> Operation:
-    """The domain value. The first kind counts, as in Consul."""
+    """Converts an operation to its domain value. If several kinds are set, the first one counts, as in Consul."""
     if body.kv is not None:
         key, value = body.kv, _bytes(body.kv.value, number)
         verb, flags, index = _verb(KeyVerb, "KV", key.verb), _in_range(key.flags, "Flags"), _in_range(key.index, "Index")

@@ -31,14 +31,14 @@ from rostra.gateway.reads.key_values import key_json
 from rostra.gateway.reads.reads import contact_headers
 
 _PLACE: Final = b'"results"'
-"""Stands for the results in the frame of a long response."""
+"""Marks where the results go in the envelope of a streamed response."""
 
 
 class TransactionEndpoint(Subject):
-    """The response has one of two forms: a transaction that only reads also says how fresh it is."""
+    """The endpoint for transactions. The response to a read-only transaction also says how fresh the server is."""
 
     def routes(self) -> Sequence[Route]:
-        # for each write; what may not be read is left out
+        # These are needed for each write. Results that the token may not read are omitted.
         permissions = (Right(Resource.KEY, WRITE, On.ELSEWHERE), WRITE_NODE, WRITE_SERVICE)
         return [
             Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, permissions, ("dc", "stale", "consistent"),
@@ -65,7 +65,7 @@ class TransactionEndpoint(Subject):
     async def _read(
         self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str, hidden: Sequence[Header]
     ) -> HttpResponse | StreamedResponse:
-        """A short answer has its length. A long one is sent while its parts arrive."""
+        """Serves a read-only transaction. A short response is sent whole, and a long one is streamed while its parts arrive."""
         time_slice = await begin_request()
         results: list[bytes] = []
         errors: list[OperationError] = []
@@ -116,7 +116,7 @@ class TransactionEndpoint(Subject):
 
 
 async def _in_frame(frame: bytes, pieces: AsyncGenerator[list[bytes], None], *, pretty: bool) -> AsyncIterator[bytes]:
-    """The response ``frame``, with the results instead of ``_PLACE``."""
+    """Yields the response body ``frame``, with the results in place of ``_PLACE``."""
     start, _, end = frame.partition(_PLACE)
     async with aclosing(pieces):
         async for piece in pieces:
@@ -126,7 +126,7 @@ async def _in_frame(frame: bytes, pieces: AsyncGenerator[list[bytes], None], *, 
 
 
 def _record(record: KeyValue | Node | Service | Check, datacenter: str) -> bytes:
-    """A result. Empty lists of tags are null here, unlike in other answers."""
+    """Encodes one result. Empty tag lists are null here, unlike in other responses."""
     match record:
         case KeyValue():
             return b'{"KV":%b}' % key_json(record)

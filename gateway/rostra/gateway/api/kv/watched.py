@@ -1,4 +1,4 @@
-"""The reads of ``/v1/session``, and blocking reads of keys, which views answer.
+"""Prepares the reads that are served from views: those of ``/v1/session``, and blocking reads of keys.
 
 https://developer.hashicorp.com/consul/api-docs/session and …/kv
 """
@@ -35,7 +35,7 @@ def session(catalog: CatalogReads, request: Request) -> Read:
 
 
 def keys(catalog: CatalogReads, request: Request) -> Read:
-    """A key, all keys with a prefix, or their names, from views. Serves blocking queries, and repeated reads of one key."""
+    """Prepares the read of a key, a prefix, or key names. Serves blocking queries, and repeated reads of one key."""
     options, parameters = catalog.options(request), request.parameters
     if options.index and ("limit" in parameters or "start-after" in parameters):
         raise HttpError(400, 'Neither "limit" nor "start-after" can be used with "index"')

@@ -7,5 +7,5 @@
 ``secrets``      ``/v1/operator/secrets``
 ``links``        ``/v1/links``
 ``snapshot``     ``/v1/snapshot``
-``coordinates``  ``/v1/coordinate``; ``node_coordinates`` collects the coordinates, and notes when they change
+``coordinates``  ``/v1/coordinate``; ``node_coordinates`` collects the coordinates, and records when they change
 """

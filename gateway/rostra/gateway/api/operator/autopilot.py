@@ -24,12 +24,12 @@ from rostra.version import as_consul
 
 UNHEALTHY = 429
 NEVER = "87600h0m0s"
-"""Time since the last contact with a server that was never contacted: ten years, longer than any threshold."""
+"""The ``LastContact`` of a server that was never contacted: ten years, longer than any threshold."""
 BAD_CONFIGURATION = "Bad request: Error parsing autopilot config: "
 
 
 class ConfigurationBody(Body):
-    """A missing field sets its value to zero or empty, as in Consul."""
+    """The autopilot configuration. A missing field sets its value to zero or empty, as in Consul."""
 
     cleanup_dead_servers: bool = False
     last_contact_threshold: str | int = "0s"
@@ -100,7 +100,7 @@ class StateRecord(Struct, rename="pascal"):
 
 
 class AutopilotEndpoints(Subject):
-    """The leader answers all of these."""
+    """The autopilot endpoints. The leader serves all of them."""
 
     def routes(self) -> Sequence[Route]:
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/autopilot"
@@ -140,7 +140,7 @@ class AutopilotEndpoints(Subject):
         return self._json(request, True)
 
     async def health(self, request: Request) -> HttpResponse:
-        """The status is 429 if a server is unhealthy."""
+        """Returns the health of the servers. The status is 429 if a server is unhealthy."""
         state = await self._servers(request).get_autopilot()
         record = HealthRecord(state.healthy, state.failure_tolerance, [_server(server) for server in state.servers])
         return self._json(request, record, status=200 if state.healthy else UNHEALTHY)
@@ -174,7 +174,7 @@ def _configuration(body: ConfigurationBody) -> AutopilotConfiguration:
 
 
 def _duration(name: str, text: str | int) -> float:
-    """Seconds of a duration in a request. A number means nanoseconds."""
+    """Parses a duration in a request to seconds. A number means nanoseconds."""
     try:
         duration_s = parse_duration(f"{text}ns" if isinstance(text, int) else text)
     except ValueError:
@@ -232,10 +232,10 @@ def _state_server(server: AutopilotServer) -> StateServerRecord:
 
 
 def _contact(server: AutopilotServer) -> str:
-    """Always a duration, because Go clients refuse the whole response otherwise."""
+    """Returns the time since the last contact. It is always a duration, because Go clients would reject the whole response otherwise."""
     return format_duration(server.last_contact_ms / 1000) if server.last_contact_ms is not None else NEVER
 
 
 def _time(time_ns: int) -> str:
-    """RFC 3339 in UTC, to the second."""
+    """Formats a time as RFC 3339 in UTC, to the second."""
     return datetime.fromtimestamp(time_ns // 1_000_000_000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

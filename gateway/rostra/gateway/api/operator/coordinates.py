@@ -36,7 +36,7 @@ from rostra.gateway.reads.reads import JITTER_FRACTION, contact_headers
 from rostra.views.access.callers import present_caller
 
 LOOK_S: Final = 5.0
-"""Interval at which a blocking query looks for changes. Coordinates of members change every second; Consul's servers collect these changes
+"""Interval at which a blocking query polls for changes. Coordinates of members change every second; Consul's servers collect these changes
 for the same time."""
 
 
@@ -89,15 +89,15 @@ def coordinate_record(coordinate: Coordinate) -> CoordinateRecord:
 
 
 class CoordinateEndpoints(Subject):
-    """Its blocking queries count towards the limit of all blocking queries."""
+    """The coordinate endpoints. Their blocking queries count towards the gateway's limit on blocking queries."""
 
     def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
         super().__init__(context)
         self._nodes = nodes
         self._changes: dict[tuple[str, str], Changes] = {}
-        """By datacenter, and by what the token of the request may read there."""
+        """The last polled coordinates, by datacenter and by what the request's token may read there."""
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        """By datacenter, so that an unresponsive one does not delay queries for the others."""
+        """One lock per datacenter, so that an unresponsive one does not delay queries for the others."""
 
     def routes(self) -> Sequence[Route]:
         read = partial(Route, parameters=("dc", "segment", "index", "wait"), checks=(check_read_parameters, check_partition))
@@ -112,7 +112,7 @@ class CoordinateEndpoints(Subject):
         ]  # fmt: skip
 
     async def datacenters(self, request: Request) -> HttpResponse:
-        """The servers in the WAN pool, by datacenter: member names there end in ``.DATACENTER``."""
+        """Lists the servers in the WAN pool, by datacenter. Member names there end in ``.DATACENTER``."""
         areas: dict[str, list[NodeCoordinateRecord]] = {}
         for name, coordinate in sorted((await self._wan_coordinates()).items()):
             node, _, datacenter = name.rpartition(".")
@@ -136,7 +136,7 @@ class CoordinateEndpoints(Subject):
         return self._answer(request, index, visible, *filtered_if(hides))
 
     async def node(self, request: Request) -> HttpResponse:
-        """404 for a node without a coordinate."""
+        """Returns the coordinate of a node, or 404 if it has none."""
         if (caller := await self._caller(request)) is not None:
             caller.require(Resource.NODE, Level.READ, request.tail)
         index, found = await self._found(request, request.tail)
@@ -144,7 +144,7 @@ class CoordinateEndpoints(Subject):
         return self._answer(request, index, found) if found else HttpResponse(404)
 
     async def update(self, request: Request) -> HttpResponse:
-        """Sets the coordinate of a node without an agent; the program that monitors the node calls this. As in Consul, an update for an
+        """Sets the coordinate of a node without an agent; the application that monitors the node calls this. As in Consul, an update for an
         unregistered node is ignored."""
         body = decode_body(request.body, CoordinateBody)
         if body.segment:
@@ -161,7 +161,8 @@ class CoordinateEndpoints(Subject):
         return DONE
 
     async def _caller(self, request: Request) -> Caller | None:
-        """Who the request acts for. None: access control is off, or the servers of another datacenter have decided already."""
+        """Returns the caller that the request acts for. Returns None if access control is off, or if the servers of another datacenter have
+        already applied it."""
         return None if self._other(request) else await present_caller(self._backends.callers)
 
     async def _visible(self, request: Request, found: list[NodeCoordinateRecord]) -> list[NodeCoordinateRecord]:
@@ -169,7 +170,7 @@ class CoordinateEndpoints(Subject):
         return found if caller is None else [each for each in found if caller.allows(Resource.NODE, Level.READ, each.node)]
 
     async def _found(self, request: Request, name: str | None) -> tuple[int, list[NodeCoordinateRecord]]:
-        """Index and records, once the index exceeds that of the request or the time is up."""
+        """Returns the index and the records, once the index exceeds that of the request or the wait time has passed."""
         options, datacenter, clock = self._options(request), self._other(request), asyncio.get_running_loop().time
         index, found = (await self._look(datacenter)).of(name)
         if options.index and index <= options.index:
@@ -177,14 +178,14 @@ class CoordinateEndpoints(Subject):
             with self._query_slots:
                 while index <= options.index and (left_s := end - clock()) > 0:
                     await asyncio.sleep(min(left_s, LOOK_S))
-                    async with self._turns[datacenter]:  # the first query looks for all others too
+                    async with self._turns[datacenter]:  # the first query polls on behalf of all the others
                         index, found = (await self._look(datacenter, LOOK_S / 2)).of(name)
         if request.parameters.get("segment"):
-            return index, []  # there are none
+            return index, []  # network segments are not supported
         return index, [_record(each, coordinate) for each, coordinate in found]
 
     async def _look(self, datacenter: str, age_s: float = 0.0) -> Changes:
-        """The coordinates of a datacenter, at most ``age_s`` old."""
+        """Returns the coordinates of a datacenter, at most ``age_s`` old."""
         loop = asyncio.get_running_loop()
         place = datacenter, TOKEN.get() if datacenter else await self._nodes.scope()
         changes = self._changes.get(place)

@@ -1,6 +1,6 @@
 """``/v1/operator/keyring``: the encryption keys of gossip. https://developer.hashicorp.com/consul/api-docs/operator/keyring
 
-As in Consul, every operation goes to both pools of a server, and all errors are reported together in one text of Consul's form.
+As in Consul, an operation on a server applies to both gossip pools (LAN and WAN), and all errors are reported in one message.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class KeyringRecord(Struct, rename="pascal"):
 
 
 class KeyringEndpoints(Subject):
-    """The catalog judges each request (``authorize``), and so does this agent (``callers``)."""
+    """The keyring endpoints. Each request is authorized twice: by the catalog (``authorize``) and by this agent (``callers``)."""
 
     def routes(self) -> Sequence[Route]:
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/keyring"
@@ -72,7 +72,7 @@ class KeyringEndpoints(Subject):
         ]
 
     async def list_keys(self, request: Request) -> HttpResponse:
-        """The keys of both pools. ``local-only`` omits the WAN pool; a client agent is not in it and shows only the LAN pool."""
+        """Lists the keys of both pools. ``local-only`` omits the WAN pool; a client agent is not in it and shows only the LAN pool."""
         factor, local_only = _relay_factor(request.parameters), _local_only(request.parameters)
         await self._require(GossipOperation.LIST_KEYS, "Reading keyring denied by ACLs")
         pools = [pool for pool in await self._pools() if pool == LAN or not local_only]
@@ -85,8 +85,11 @@ class KeyringEndpoints(Subject):
         return self._json(request, records)
 
     async def change(self, action: KeyAction, request: Request) -> HttpResponse:
-        """A client agent changes the LAN pool itself. Then a server repeats that in the WAN pool. Then each other datacenter
-        repeats it in its LAN pool. If the log has the keys, one change is for both pools."""
+        """Installs, selects or removes a key in all pools.
+
+        A client agent changes the LAN pool itself, and has a server repeat the change in the WAN pool. Each other datacenter then repeats
+        it in its LAN pool. If the keys are stored in the replicated log, one change covers both pools.
+        """
         key, factor = _key(request.body), _relay_factor(request.parameters)
         if _local_only(request.parameters):
             raise HttpError(400, "Bad request: Invalid use of local-only: local-only can only be set for list requests")
@@ -113,7 +116,8 @@ class KeyringEndpoints(Subject):
     async def _finish_elsewhere(
         self, here: Sequence[KeyChange | _Problems], names: Iterable[str], action: KeyAction, key: bytes, factor: int
     ) -> HttpResponse:
-        """Repeats the change in the other datacenters. An older one causes only a warning, so that scripts work during an upgrade."""
+        """Repeats the change in the other datacenters. One with an older version causes only a warning, so that scripts work during an
+        upgrade."""
         older: list[str] = []
 
         async def mirror(datacenter: str, pool: str) -> KeyChange:
@@ -132,7 +136,7 @@ class KeyringEndpoints(Subject):
         return HttpResponse(headers=(*DONE.headers, (b"X-Rostra-Warning", warning.encode())))
 
     async def _require(self, operation: GossipOperation, refusal: str) -> None:
-        """Raises 500 if the token of the request lacks the right, as in Consul."""
+        """Raises 500 if the token of the request lacks the permission, as in Consul."""
         try:
             if self._backends.authorize is not None:
                 await self._backends.authorize(operation, "")
@@ -143,7 +147,7 @@ class KeyringEndpoints(Subject):
             raise HttpError(500, refusal)
 
     async def _pools(self) -> Sequence[str]:
-        """The pools of this node, in Consul's order."""
+        """Returns the gossip pools of this node, in Consul's order."""
         return [pool for pool in (WAN, LAN) if pool in (await self._backends.gossip.get_status()).pools]
 
     async def _in_each(self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]) -> list[Outcome]:
@@ -166,7 +170,7 @@ class _Problems(Struct, frozen=True):
 
 
 def _succeeded(outcomes: Sequence[Outcome | _Problems]) -> list[Outcome]:
-    """The outcome in each pool. Raises 500 if the operation failed at any member; it stays in effect at the others."""
+    """Returns the outcome in each pool. Raises 500 if the operation failed at any member; it stays in effect at the others."""
     done: list[Outcome] = []
     problems: list[str] = []
     for outcome in outcomes:

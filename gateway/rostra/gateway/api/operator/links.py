@@ -1,4 +1,4 @@
-"""``/v1/links``: links between secure clusters (docs/design/links.md). Consul has no such endpoints."""
+"""``/v1/links``: links, which let one secure cluster read another (docs/design/links.md). Consul has no such endpoints."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ class InviteLinkBody(Body):
 
 
 class AddLinkBody(Body):
-    """``PUT /v1/links/outbound``. ``name`` defaults to the provider's datacenter. ``servers`` replace the hosts that it announces."""
+    """``PUT /v1/links/outbound``. ``name`` defaults to the datacenter of the inviting cluster. ``servers`` overrides the hosts that the
+    inviting cluster announces."""
 
     invitation: str = ""
     name: str = ""
@@ -55,7 +56,7 @@ class SummaryRecord(Struct, rename="pascal"):
 
 
 class LinkEndpoints(Subject):
-    """The catalog checks the permissions of each request."""
+    """The endpoints for links. The catalog checks the permissions of each request."""
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, parameters=("dc",), rated=Rated.OPERATOR, responses=ANSWERS_JSON, refusals=OLD_SERVERS)

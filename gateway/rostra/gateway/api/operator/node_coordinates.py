@@ -1,4 +1,4 @@
-"""Collects the coordinates of all nodes from gossip and the catalog, and notes when each last changed."""
+"""Collects the network coordinates of all nodes from gossip and the catalog, and records when each last changed, for blocking queries."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from rostra.errors import RostraError
 from rostra.views.access.callers import Callers, present_caller
 
 KEPT_S: Final = 1.0
-"""How long the coordinates from the catalog are kept before they are requested again."""
+"""How long the coordinates from the catalog are cached before they are requested again."""
 RETRY_S: Final = 10.0
-"""Pause after the catalog did not answer."""
+"""Delay before the next request after the catalog did not respond."""
 MAX_SCOPES: Final = 8
-"""Coordinates are kept for this many sets of nodes that tokens may read."""
+"""Maximum number of cached scopes. A scope is the set of nodes that a token may read."""
 
 
 class _Told:
-    """The last response of the catalog."""
+    """The catalog's last response for one scope."""
 
     def __init__(self) -> None:
         self.coordinates: Mapping[str, Coordinate] = {}
@@ -37,23 +37,24 @@ class _Told:
 
 
 class NodeCoordinates:
-    """The coordinates of this datacenter's nodes, by name. Those of members come from gossip, which knows no tokens. The others come from
-    the catalog, which shows those that the token of the request may read. Without ``callers``, access control is off."""
+    """The coordinates of this datacenter's nodes, by name. Coordinates of members come from gossip, which applies no access control. The
+    others come from the catalog, which returns only those that the request's token may read. Without ``callers``, access control is off."""
 
     def __init__(self, gossip: GossipClient, catalog: CatalogClient, callers: Callers | None = None) -> None:
         self._gossip = gossip
         self._catalog = catalog
         self._callers = callers
         self._told: dict[str, _Told] = {}
-        """By the nodes that the token may read."""
+        """The catalog's coordinates, by scope."""
 
     async def scope(self) -> str:
-        """Names the nodes that the token of the request may read. If only the catalog knows that, each token has a name of its own."""
+        """Returns an identifier for the set of nodes that the request's token may read. If only the catalog knows that set, each token is
+        its own scope."""
         caller = await present_caller(self._callers)
         return caller.visible_set(Resource.NODE) if caller is not None else TOKEN.get()
 
     async def __call__(self) -> Mapping[str, Coordinate]:
-        """Returns the coordinates. Raises if gossip does not answer. If the catalog does not, its last coordinates are used."""
+        """Returns the coordinates. Raises if gossip does not respond. If the catalog does not, its last coordinates are used."""
         scope = await self.scope()
         if scope not in self._told and len(self._told) >= MAX_SCOPES:
             self._told.clear()
@@ -95,7 +96,7 @@ class Changes:
         """Index of the last change of any coordinate, removals included."""
 
     def take(self, coordinates: Mapping[str, Coordinate], now: float, time_s: float) -> None:
-        """Takes over the present coordinates. ``now`` is the time of the loop's clock, ``time_s`` that of the wall clock."""
+        """Replaces the coordinates with the current ones. ``now`` is the event loop's time, and ``time_s`` the wall-clock time."""
         self.looked_at = now
         if coordinates == self.coordinates and self._index > 1:
             return
@@ -105,7 +106,7 @@ class Changes:
         self.coordinates = coordinates
 
     def of(self, name: str | None) -> tuple[int, list[tuple[str, Coordinate]]]:
-        """Index and coordinates of all nodes in order of name, or of the node with this name in any case."""
+        """Returns the index and the coordinates of all nodes, sorted by name, or only of the node ``name``, ignoring case."""
         if name is None:
             return self._index, sorted(self.coordinates.items(), key=itemgetter(0))
         found = [each for each in self.coordinates if each.lower() == name.lower()]

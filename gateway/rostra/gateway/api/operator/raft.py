@@ -17,7 +17,7 @@ from rostra.gateway.http.request import Request, check_read_parameters, is_set
 from rostra.gateway.http.response import DONE, HttpError, HttpResponse
 
 PROTOCOL_VERSION: Final = "3"
-"""Consul's number for Raft with members that are identified by ID, as here."""
+"""Consul's Raft protocol version in which members are identified by ID, as they are here."""
 UNKNOWN_NODE: Final = "(unknown)"
 
 
@@ -46,7 +46,7 @@ class TransferRecord(Struct, rename="pascal"):
 
 
 class RaftOperator(Subject):
-    """The servers of this datacenter, or of another one."""
+    """The endpoints for the Raft configuration of this datacenter or another one."""
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, rated=Rated.OPERATOR)
@@ -65,7 +65,8 @@ class RaftOperator(Subject):
         return self._json(request, ConfigurationRecord(servers, found.index))
 
     async def remove_peer(self, request: Request) -> HttpResponse:
-        """Removes the server with this ``id`` or ``address``. If a node has several stores, ``id`` names one as ``NODE/STORE``."""
+        """Removes the server with this ``id`` or ``address``. If a node is a member with several log stores, ``id`` names one as
+        ``NODE/STORE``."""
         node_id, address = request.parameters.get("id"), request.parameters.get("address")
         if node_id and address:
             raise HttpError(400, "Bad request: Must specify only one of ?id or ?address")

@@ -1,4 +1,8 @@
-"""``/v1/operator/secrets``: changes of the secrets of a cluster (docs/design/admission.md). Consul has no such endpoints."""
+"""``/v1/operator/secrets``: rotation of a secure cluster's secrets (docs/design/admission.md). Consul has no such endpoints.
+
+The secrets are the gossip key, the CA (``authority`` in field names) and the backup key. A rotation proceeds in steps, and each step waits
+for the nodes to adopt it. In field names, "seal" means to encrypt a backup.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,8 @@ from rostra.views.access.callers import present_caller
 
 
 class WaitingRecord(Struct, rename="pascal"):
-    """A node that has not taken the present step. A client of version 0.3 takes an authority when it renews, by ``renews_by``."""
+    """A node that has not adopted the current step of a rotation. A client of version 0.3 adopts a new CA only when it renews its
+    certificate, which happens by ``renews_by``."""
 
     node: str
     server: bool
@@ -34,7 +39,8 @@ class WaitingRecord(Struct, rename="pascal"):
 
 
 class ChangeRecord(Struct, rename="pascal"):
-    """``step`` counts from 1 to ``steps``. The change is over when the last step waits for nobody."""
+    """The progress of a rotation. ``step`` counts from 1 to ``steps``. The rotation is complete when the last step has no ``waiting``
+    nodes."""
 
     step: int
     steps: int
@@ -42,22 +48,23 @@ class ChangeRecord(Struct, rename="pascal"):
 
 
 class SavingRecord(Struct, rename="pascal"):
-    """A living server. ``current``: its newest backup has the present members and secrets. ``older``: it has version 0.4, which saves only
-    by the clock. ``own_key`` is the end of its setting ``backup.seal_to``, if it has that. ``save_time`` and ``sealed_to`` describe its
-    newest backup."""
+    """The backup state of a live server. ``save_time`` and ``sealed_to`` describe its newest backup."""
 
     node: str
     saves: bool
     current: bool
+    """Whether its newest backup has the current members and secrets."""
     failing: bool
     older: bool
+    """Whether it runs version 0.4, which saves only on a schedule."""
     own_key: str
+    """The last characters of its ``backup.seal_to`` setting, if that is set."""
     save_time: str | None
     sealed_to: str
 
 
 class BackupsRecord(Struct, rename="pascal"):
-    """``key`` is the public key to which servers without an ``own_key`` seal backups; empty: none."""
+    """The state of backups. ``key`` is the public key that servers without an ``own_key`` encrypt backups to, or empty if there is none."""
 
     key: str
     servers: Sequence[SavingRecord]
@@ -70,7 +77,8 @@ class BackupKeyBody(Body):
 
 
 class DatesRecord(Struct, rename="pascal"):
-    """The last change of each secret; null: none since ``first``, when the log got its first secrets. ``first`` is null if unknown."""
+    """When each secret was last rotated. Null means not since ``first``, the time when the log got its first secrets. ``first`` is null if
+    unknown."""
 
     first: str | None
     gossip_key: str | None
@@ -79,8 +87,11 @@ class DatesRecord(Struct, rename="pascal"):
 
 
 class SecretsRecord(Struct, rename="pascal"):
-    """``fingerprint`` is the SHA-256 of the present authority. ``older_clients`` are the living ones of version 0.3.
-    ``skipped_clients`` did not take a step in time, and count as off. A leader of version 0.4 reports no ``backups``."""
+    """The status of the cluster's secrets.
+
+    ``epoch`` is their generation number, and ``fingerprint`` the SHA-256 of the current CA. ``older_clients`` are the live clients of
+    version 0.3. ``skipped_clients`` did not adopt a step in time, and count as offline. A leader of version 0.4 reports no ``backups``.
+    """
 
     epoch: int
     fingerprint: str
@@ -94,23 +105,28 @@ class SecretsRecord(Struct, rename="pascal"):
 
 
 class HolderRecord(Struct, rename="pascal"):
-    """What can get a new secret. ``kind`` is server, client, invitation, token or auth method; or permissions, for the anonymous token and
-    that of a node. ``index`` is that of the admission or last change. ``changes_left``: the changes of the CA that an invitation survives.
-    ``edge``: the client is a replica or a link, or the invitation admits only replicas. ``link``: the client is an inbound link."""
+    """Something that can obtain a new secret."""
 
     kind: str
+    """One of server, client, invitation, token or auth method. For the anonymous token and a node's token, it is "rights", which stands for
+    their permissions."""
     name: str
     details: str
     index: int
+    """The log index of its admission or last change."""
     alive: bool
     changes_left: int
+    """The number of CA rotations that an invitation survives."""
     edge: bool
+    """Whether the client is a replica or a link, or the invitation admits only replicas."""
     link: bool
+    """Whether the client is an inbound link."""
 
 
 class HoldersRecord(Struct, rename="pascal"):
-    """``write_indexes`` are those of the last two writes that may have granted a right, and ``token_index`` that of the caller's token.
-    ``open``: a token without permissions may read the gossip key."""
+    """Everything that can obtain a new secret. ``write_indexes`` are the log indexes of the last two writes that may have granted a
+    permission, and ``token_index`` is that of the caller's token. ``open`` is true if a token without permissions may read the gossip
+    key."""
 
     holders: Sequence[HolderRecord]
     write_indexes: Sequence[int]
@@ -134,7 +150,7 @@ class ExportRecord(Struct, rename="pascal"):
 
 
 class SecretsEndpoints(Subject):
-    """The leader decides what the token of a request may do. Only the export has secrets."""
+    """The endpoints for secrets. The leader authorizes each request. Only the export returns secrets."""
 
     def routes(self) -> Sequence[Route]:
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/secrets"
@@ -203,7 +219,8 @@ class SecretsEndpoints(Subject):
         return self._json(request, record)
 
     async def _too_old(self) -> str:
-        """The server has not judged the token, so only this agent's rules decide which names it may see."""
+        """Returns the error that names the servers to upgrade. The server has not checked the token, so only this agent's rules decide
+        which names it may see."""
         members, _ = await self._backends.gossip.list_members(status=MemberStatus.ALIVE)
         caller = await present_caller(self._backends.callers)
         older = (each.name for each in members if is_server(each.tags, self._settings.datacenter) and is_before_reports(each.tags))

@@ -31,7 +31,7 @@ CATCH_UP_S: Final = 1.0
 
 
 class SnapshotEndpoints(Subject):
-    """Saving needs acl:write too, because a snapshot has the secrets of all tokens."""
+    """The snapshot endpoints. Saving needs acl:write too, because a snapshot has the secrets of all tokens."""
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, permissions=ACL_WRITE, rated=Rated.OPERATOR)
@@ -44,8 +44,8 @@ class SnapshotEndpoints(Subject):
         ]  # fmt: skip
 
     async def save(self, request: Request) -> StreamedResponse:
-        """Saves a snapshot. With ``stale`` this needs no leader. With ``seal`` it is sealed, if the cluster seals backups."""
-        # The command of version 0.2 accepts only rostra's own format. It is known by its missing User-Agent.
+        """Saves a snapshot. With ``stale`` this needs no leader. With ``seal`` it is encrypted, if the cluster encrypts backups."""
+        # The CLI of version 0.2 accepts only rostra's own format. It is recognized by its missing User-Agent.
         wanted = request.parameters.get("format") or ("consul" if request.headers.get("user-agent") else "rostra")
         if wanted not in ("consul", "rostra"):
             raise HttpError(400, "Bad request: format must be consul or rostra")
@@ -62,9 +62,10 @@ class SnapshotEndpoints(Subject):
         return StreamedResponse(headers, saved.chunks, has_end=True)
 
     async def restore(self, request: Request) -> HttpResponse | StreamedResponse:
-        """Answers once the restored catalog is in effect. The body is empty, as in Consul, unless there is something to report.
+        """Restores a snapshot, and responds once the restored catalog is in effect. The body is empty, as in Consul, unless there is
+        something to report.
 
-        With ``progress``, the response begins once the file is checked. It has one line of JSON for each step."""
+        With ``progress``, the response starts once the file is checked. It has one line of JSON for each step."""
         steps = self._steps(request)
         if "progress" in request.parameters:
             return StreamedResponse([LINES, VARY], _lines(await anext(steps), steps), has_end=True)
@@ -73,7 +74,8 @@ class SnapshotEndpoints(Subject):
         return DONE if restored == Restored(restored.index) else json_response(msgspec.json.encode(restored))
 
     async def _steps(self, request: Request) -> AsyncGenerator[RestoreProgress | Restored]:
-        """In this datacenter, the result waits up to ``CATCH_UP_S`` for the views of this agent."""
+        """Yields the progress of a restore, and finally its result. In this datacenter, the result is held back for up to ``CATCH_UP_S``
+        until this agent's views show it."""
         assert request.stream is not None, "the route takes its body as a stream"
         other = self._other(request)
         revives = request.parameters.get("revive-tokens", "false")

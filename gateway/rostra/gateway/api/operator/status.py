@@ -16,7 +16,7 @@ from rostra.gateway.http.response import HttpResponse
 
 
 class StatusReads(Subject):
-    """The addresses of the servers."""
+    """The endpoints that return the addresses of the servers."""
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), checks=(check_read_parameters,), rated=Rated.OPERATOR)
@@ -28,9 +28,9 @@ class StatusReads(Subject):
         ]
 
     async def leader(self, request: Request) -> HttpResponse:
-        """The address of the leader, or an empty string if there is none."""
+        """Returns the address of the leader, or an empty string if there is none."""
         other = self._other(request)
-        self._backends.reader.use()  # a client agent answers from its server's last report, and an idle one gets these rarely
+        self._backends.reader.use()  # a client agent uses its server's last heartbeat, and an idle one rarely gets any
         address = await self._leader_of(other) if other else await self._backends.raft.leader_address()
         return self._json(request, address)
 
@@ -40,6 +40,6 @@ class StatusReads(Subject):
         return self._json(request, list(peers))
 
     async def _leader_of(self, datacenter: str) -> str:
-        """The leader's address from a server there. The stale read makes sure that the connection is up and the address known."""
+        """Returns the leader's address in another datacenter. The stale read ensures that the connection is up and the address known."""
         views = self._backends.datacenters.reach(datacenter)
         return (await views.read((Topic(TopicKind.SERVICE, CONSUL_SERVICE),), Consistency.STALE)).contact.leader_address

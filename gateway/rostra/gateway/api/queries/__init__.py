@@ -1,6 +1,6 @@
 """Prepared queries.
 
 ``queries``   the endpoints of ``/v1/query``
-``requests``  from a body to a query
-``records``   the JSON of queries and of what they find
+``requests``  parses a body into a query
+``records``   the JSON of queries and of their results
 """

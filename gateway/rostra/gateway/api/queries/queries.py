@@ -34,7 +34,7 @@ NO_INDEX: Final = 1
 
 
 class QueryEndpoints(Subject):
-    """The catalog decides what the token of a request may do."""
+    """The endpoints for prepared queries. The catalog authorizes each request by its token."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -43,7 +43,7 @@ class QueryEndpoints(Subject):
     def routes(self) -> Sequence[Route]:
         route = partial(Route, checks=DEFAULT_PLACE, refusals=OLD_SERVERS)
         named = partial(route, refusals=OLD_SERVERS | UNKNOWN_NAME)
-        # A query with an empty name needs no right. Executing one needs the permissions of its own token, if it has one.
+        # A query with an empty name needs no permission. Executing one needs the permissions of its own token, if it has one.
         read, write = (Right(Resource.QUERY, READ, On.ELSEWHERE),), (Right(Resource.QUERY, WRITE, On.ELSEWHERE),)
         fresh, blocking = ("dc", "stale", "consistent"), ("dc", "stale", "consistent", "index", "wait")
         return [
@@ -79,7 +79,7 @@ class QueryEndpoints(Subject):
         return await self._listed(request, result, options)
 
     async def get(self, request: Request) -> HttpResponse:
-        """A list of one query. Only its ID selects it."""
+        """Returns one query, as a list of one. It is selected only by ID, not by name."""
         options, query_id = self._read_options(request), request.tail
         if not query_id:
             raise _failed(BadRequest("failed prepared query lookup: index error: UUID must be 36 characters"))
@@ -89,8 +89,8 @@ class QueryEndpoints(Subject):
         return await self._listed(request, result, options)
 
     async def execute(self, request: Request) -> HttpResponse:
-        """``?cached`` lets any server answer, because servers keep their copy of the catalog up to date, or else returns the last result.
-        ``?connect`` asks for instances in a service mesh, and there are none."""
+        """Executes a query. With ``?cached``, any server may respond, because servers keep their copy of the catalog up to date; if none
+        does, the last result is returned. ``?connect`` requests service mesh instances, of which there are none."""
         options, parameters = self._read_options(request, blocks=False), request.parameters
         limit, near, asker = limit_of(parameters), parameters.get("near"), asker_of(request, self._settings.node_name)
         name, is_cached = _name(request, "/execute"), "cached" in parameters
@@ -131,14 +131,14 @@ class QueryEndpoints(Subject):
         return True
 
     async def _write(self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
-        """The result of a write. If the catalog refuses it, the status is 500, as in Consul."""
+        """Performs a write and returns its result. If the catalog rejects it, the status is 500, as in Consul."""
         try:
             return await call(self._backends.queries.of(self._other(request)))
         except (BadRequest, Conflict, NotFound) as error:
             raise HttpError(500, str(error)) from error
 
     async def _read(self, request: Request, call: Callable[[QueryClient], Awaitable[T]], options: ReadOptions) -> T:
-        """The result of a read. A blocking query takes one of the slots that all of them share."""
+        """Performs a read and returns its result. A blocking query occupies one of the shared query slots."""
         with self._query_slots if options.wait_index else nullcontext():
             try:
                 return await call(self._backends.queries.of(self._other(request)))
@@ -157,7 +157,7 @@ def _rendered(body: bytes, result: Result[Any]) -> Rendered:
 
 
 def _name(request: Request, ending: str) -> str:
-    """The ID or name in the path."""
+    """Returns the ID or name in the path."""
     name = request.tail.removesuffix(ending)
     if not name:
         raise _not_found()
@@ -169,6 +169,6 @@ def _not_found() -> HttpError:
 
 
 def _failed(error: RostraError) -> HttpError:
-    """Index 1 makes the client start over. An invalid ID is answered 500, as in Consul."""
+    """Returns the HTTP error for a failed read. Its index 1 makes the client start over. An invalid ID gets a 500, as in Consul."""
     status = 500 if isinstance(error, BadRequest) else http_status(error)
     return HttpError(status, str(error), contact_headers(NO_INDEX, Contact()))

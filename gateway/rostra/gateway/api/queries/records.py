@@ -1,4 +1,4 @@
-"""The JSON of prepared queries and of what they find (https://developer.hashicorp.com/consul/api-docs/query). Empty lists and maps are
+"""The JSON of prepared queries and of their results (https://developer.hashicorp.com/consul/api-docs/query). Empty lists and maps are
 null, unless they were written as empty."""
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ S = TypeVar("S", bound=Sized)
 
 
 class TemplateRecord(Struct, rename="pascal"):
-    """How a query answers many names."""
+    """The template that lets a query match many names."""
 
     type: str
     regexp: str
@@ -28,14 +28,14 @@ class TemplateRecord(Struct, rename="pascal"):
 
 
 class TargetRecord(Struct, rename="pascal"):
-    """A datacenter to ask."""
+    """A failover datacenter."""
 
     peer: str
     datacenter: str
 
 
 class FailoverRecord(Struct, rename="pascal"):
-    """Where a query looks next."""
+    """The datacenters to try if no local instance is healthy."""
 
     nearest_n: int
     datacenters: tuple[str, ...] | None
@@ -43,7 +43,7 @@ class FailoverRecord(Struct, rename="pascal"):
 
 
 class ServiceQueryRecord(Struct, rename="pascal"):
-    """What a query looks for."""
+    """The service that a query looks up."""
 
     service: str
     failover: FailoverRecord
@@ -57,7 +57,7 @@ class ServiceQueryRecord(Struct, rename="pascal"):
 
 
 class QueryDnsRecord(Struct, rename="pascal"):
-    """How DNS shows a query."""
+    """The query's DNS settings."""
 
     ttl: str = field(name="TTL")
 
@@ -85,7 +85,7 @@ class FoundInstanceRecord(Struct, rename="pascal"):
 
 
 class FreshnessRecord(Struct, rename="pascal"):
-    """The last fields of both answers. Only the headers have the real values, as in Consul."""
+    """The trailing fields of the ``execute`` and ``explain`` responses. Only the headers have the real values, as in Consul."""
 
     index: int = 0
     last_contact: int = 0
@@ -146,7 +146,7 @@ def explained_json(query: PreparedQuery, consistency: Consistency) -> bytes:
 
 
 async def found_json(found: Found, consistency: Consistency) -> bytes:
-    """Renders the instances in slices, because there may be thousands."""
+    """Encodes the result of a query. It yields to the event loop regularly, because there may be thousands."""
     nodes = [encode_json(_instance_record(each, found.datacenter)) async for each in in_slices(found.instances)]
     record = FoundRecord(found.service, Raw(join_list(nodes)), QueryDnsRecord(found.dns_ttl), found.datacenter, found.failovers)
     return _with_freshness(record, consistency)

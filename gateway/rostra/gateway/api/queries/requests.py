@@ -1,6 +1,6 @@
-"""Reads the requests of ``/v1/query``: https://developer.hashicorp.com/consul/api-docs/query
+"""Parses the requests of ``/v1/query``: https://developer.hashicorp.com/consul/api-docs/query
 
-The catalog checks what a definition means; here is only what its JSON may look like.
+This module checks only the shape of the JSON. The catalog validates the definition.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class QueryBody(Body):
 
 
 def query_from_body(body: bytes, query_id: str | None = None) -> PreparedQuery:
-    """The query in a body. ``query_id`` is the ID in the path, which counts instead of that in the body."""
+    """Parses a prepared query. ``query_id`` is the ID in the path, which overrides the one in the body."""
     wish = decode_body(body, QueryBody)
     service, failover = wish.service, wish.service.failover
     lists = {
@@ -120,7 +120,7 @@ def query_from_body(body: bytes, query_id: str | None = None) -> PreparedQuery:
 
 
 def limit_of(parameters: Parameters) -> int:
-    """The most instances of a response; 0: all. A negative number means all too, as in Consul."""
+    """Returns the maximum number of instances in a response, or 0 for all. As in Consul, a negative number also means all."""
     text = parameters.get("limit")
     if text and not _INTEGER.fullmatch(text):
         raise HttpError(500, f'Bad limit: strconv.Atoi: parsing "{text}": invalid syntax')
@@ -128,6 +128,6 @@ def limit_of(parameters: Parameters) -> int:
 
 
 def asker_of(request: Request, node: str) -> Asker:
-    """Who executes a query. A proxy names its client in a header."""
+    """Returns the agent and the client address that a query comes from. Behind a proxy, the address is taken from ``X-Forwarded-For``."""
     forwarded = request.headers.get("x-forwarded-for", "").partition(",")[0].strip()
     return Asker(agent=node, address=forwarded or request.client)
