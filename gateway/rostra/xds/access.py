@@ -1,4 +1,4 @@
-"""What a client may find. A client without a token acts for the agent's token for DNS, so it finds what DNS would answer."""
+"""Access control for xDS. A client without a token uses the agent's DNS token, so it finds the same instances as DNS."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rostra.views.reader import Reader
 
 
 class Access:
-    """``for_dns`` returns the agent's token for DNS. An empty ``token`` stands for it."""
+    """Applies a client's token. ``for_dns`` returns the agent's DNS token, which is used if ``token`` is empty."""
 
     def __init__(self, reader: Reader, callers: Callers, for_dns: Callable[[], str]) -> None:
         self._reader = reader
@@ -20,12 +20,12 @@ class Access:
         self._for_dns = for_dns
 
     def reader_for(self, token: str) -> Reader:
-        """The views as the token may see them."""
+        """Returns the views as the token may see them."""
         return LimitedReader(self._reader, self._callers, lambda: token or self._for_dns())
 
     def refusal(self, token: str, service: str) -> str:
-        """Why the token can find no instance of the service; empty if it can. The response does not depend on whether the service
-        exists."""
+        """Returns why the token cannot find any instance of the service, or an empty string if it can. The result does not reveal whether
+        the service exists."""
         permissions = self._callers.permissions_now(token or self._for_dns())
         if permissions is None:
             return ""

@@ -1,11 +1,12 @@
-"""The endpoints of each name in use. Clients that ask for the same name from the same zone with the same token share them.
+"""Tracks the endpoints of each name that xDS clients use. An *assignment* is the list of endpoints for one name, zone and token, and is
+shared by all such clients.
 
-Each assignment has a task, which waits for the view of its service. A change is sent at once, and the next one only after a time that grows
-with the number of clients: a service that flaps must not use up the CPU. What is sent is always the newest state.
+Each assignment has a task that waits for changes in the view of its service. A change is sent immediately, but the next one only after a
+delay that grows with the number of clients, so that a flapping service cannot use up the CPU. The newest state is always what is sent.
 
-Clients keep what they have while they hear nothing, and take an empty list for the truth. So nothing is sent before the catalog has been as
-fresh as the leader once since the start, nor while no server answers. A token that may not read a service gets an error
-for that name, not an empty list.
+Clients keep their endpoints while they receive nothing, but they trust an empty list. So nothing is sent until the catalog has caught up
+with the leader once since startup, nor while no server responds. A token that may not read a service gets an error for that name, not an
+empty list.
 """
 
 from __future__ import annotations
@@ -36,12 +37,12 @@ MAX_ASSIGNMENTS: Final = 2048
 MAX_REPORTED: Final = 4096
 """Maximum number of unusable instances that are logged."""
 PUSH_S: Final = 0.0015
-"""Shortest time between two changes, for each client. Sending one costs about 0.3 ms, so all take a fifth of a CPU. The time that it
-takes to find the endpoints counts in the same way."""
+"""Minimum delay between two updates, per client. Sending one costs about 0.3 ms, so updates take at most a fifth of a CPU. The time spent
+computing the endpoints is limited to the same share."""
 BATCH: Final = 16
-"""Clients that are woken in one turn of the event loop."""
+"""Number of clients that are notified in one iteration of the event loop."""
 AT_ONCE: Final = 1000
-"""Instances that are sorted into localities without a thread. It takes 2 ms."""
+"""Maximum number of instances that are sorted into localities without a thread. That takes 2 ms."""
 WAIT_S: Final = 60.0
 RETRY_S: Final = 0.5
 
@@ -50,17 +51,17 @@ State: TypeAlias = tuple[int, ...] | str
 
 
 class Watcher(Protocol):
-    """A client."""
+    """A client that watches assignments."""
 
     def change(self, name: str, endpoints: Endpoints) -> None: ...
 
     def fail(self, error: Exception) -> None:
-        """Called if the token may not be used, or for a bug. Nothing follows."""
+        """Called if the token may not be used, or for a bug. No further calls follow."""
         ...
 
 
 class Key(NamedTuple):
-    """``token`` is empty if the client has none, or if access control is off."""
+    """Identifies an assignment. ``token`` is empty if the client has none, or if access control is off."""
 
     name: str
     zone: str
@@ -68,7 +69,7 @@ class Key(NamedTuple):
 
 
 class _Shared:
-    """An assignment with its watchers. ``seen`` is the state of the view from which the endpoints were made."""
+    """An assignment with its watchers. ``seen`` is the state of the view from which the endpoints were computed."""
 
     __slots__ = ("endpoints", "seen", "task", "watchers")
 
@@ -80,8 +81,8 @@ class _Shared:
 
 
 class Assignments(Part):
-    """A part of the process. ``reader_for`` returns the views as a token may see them, and ``refusal`` the reason why a
-    token can find no instance of a service (``rostra.xds.access``)."""
+    """All assignments of the process. ``reader_for`` returns the views as a token may see them, and ``refusal`` the reason why a token
+    cannot find any instance of a service (``rostra.xds.access``)."""
 
     name = "xds"
 
@@ -110,7 +111,7 @@ class Assignments(Part):
 
     @property
     def has_leader(self) -> bool:
-        """Whether a server answers and knows a leader."""
+        """Whether a server responds and knows a leader."""
         return self._reader.contact.known_leader
 
     async def run(self) -> None:
@@ -128,7 +129,7 @@ class Assignments(Part):
         return {"xds": {"names": str(len(self._shared))}}
 
     def watch(self, key: Key, watcher: Watcher) -> None:
-        """Tells ``watcher`` the endpoints, as soon as they are known, and each change. Raises ``Busy`` if too many names are in use."""
+        """Notifies ``watcher`` of the endpoints once they are known, and of each change. Raises ``Busy`` if too many names are in use."""
         shared = self._shared.get(key)
         if shared is None:
             if self._tasks is None or len(self._shared) >= MAX_ASSIGNMENTS:
@@ -141,10 +142,10 @@ class Assignments(Part):
             watcher.change(key.name, shared.endpoints)
 
     def unwatch(self, key: Key, watcher: Watcher) -> None:
-        """Ends ``watch``. The last watcher takes the assignment with it."""
+        """Reverses ``watch``. The assignment is removed with its last watcher."""
         shared = self._shared.get(key)
         if shared is None or watcher not in shared.watchers:
-            return  # it has failed
+            return  # the assignment has failed, and was already removed
         del shared.watchers[watcher]
         if not shared.watchers:
             self._drop(key, shared)
@@ -179,7 +180,7 @@ class Assignments(Part):
         try:
             await self._caught_up.wait()
             await self._send_changes(key, shared)
-        except Exception as error:  # the streams of this name end with the error, as those of any other method
+        except Exception as error:  # the streams of this name fail with the error, like those of any method
             self._drop(key, shared)
             for watcher in shared.watchers:
                 watcher.fail(error)
@@ -208,7 +209,7 @@ class Assignments(Part):
             await asyncio.sleep(started + pause_s - clock())
 
     async def _wait(self, key: Key, shared: _Shared, reader: Reader, topic: Topic) -> Reading:
-        """Returns the view when it has changed, or after ``WAIT_S``. While no server answers, nothing has changed."""
+        """Returns the view when it has changed, or after ``WAIT_S``. While no server responds, it keeps waiting."""
         while True:
             try:
                 return await reader.wait((topic,), lambda reading: self._state(key, topic, reading) != shared.seen, timeout_s=WAIT_S)
@@ -219,18 +220,19 @@ class Assignments(Part):
             except PermissionDenied as error:
                 if key.token:
                     raise
-                shared.seen = ()  # the agent's token is unknown, which the client cannot repair by connecting again
+                shared.seen = ()  # the agent's token is unknown, which the client cannot fix by reconnecting
                 await _refuse(shared, key, str(error))
             await asyncio.sleep(RETRY_S)
 
     def _state(self, key: Key, topic: Topic, reading: Reading) -> State:
-        """Identifies the contents of a view. That of an empty view is the refusal, if there is one; it has no index, since a name that
-        does not exist gets a new view now and then."""
+        """Returns a value that identifies the contents of a view. For an empty view, it is the reason for a denial, or an empty string. It
+        then has no index, because a name that does not exist gets a new view from time to time."""
         view = reading.views[0]
         return (view.loads, view.index) if len(view) else self._refusal(key.token, topic.name)
 
     async def _find(self, key: Key, tag: str, reading: Reading | None) -> Endpoints:
-        """Returns the endpoints in a reading, or none without it. Those of a large service are made while the event loop runs."""
+        """Returns the endpoints in ``reading``, or an empty list without one. Those of a large service are computed without blocking the
+        event loop."""
         from rostra.xds.endpoints import any_instance, assign, passing_instance
         from rostra.xds.messages import packed
 
@@ -259,7 +261,8 @@ class Assignments(Part):
 
 
 async def _refuse(shared: _Shared, key: Key, reason: str) -> None:
-    """Tells and logs a refusal, unless it is the present one. Not every client shows it to its program."""
+    """Logs a denial and notifies the watchers, unless they already have it. It is logged because not every gRPC library shows it to its
+    application."""
     if shared.endpoints is None or shared.endpoints.refusal != reason:
         shared.endpoints = Endpoints("", None, reason)
         token = "of the client" if key.token else "the agent's token for DNS"

@@ -18,14 +18,14 @@ from rostra.xds.session import Session
 log = logging.getLogger("rostra.xds")
 
 PATIENCE_S: Final = 1.0
-"""How long a new stream waits for endpoints before it is ended for lack of a leader."""
+"""How long a new stream waits for endpoints before it is closed for lack of a leader."""
 NO_SERVER: Final = "this agent reaches no server with a leader, and does not know the service"
 
 
 class Client:
     """A stream: its session, and the assignments that it watches.
 
-    A gRPC client goes on to its next agent only if a stream fails before any response (gRFC A57, A71). So a stream gets no response, not
+    A gRPC client fails over to its next agent only if a stream fails before any response (gRFC A57, A71). So a stream gets no response, not
     even a listener, until the endpoints of one of its names are known.
     """
 
@@ -37,7 +37,7 @@ class Client:
         self._token = token
         self._watched: frozenset[Key] = frozenset()
         self._names: Set[str] = frozenset()
-        """Those that the session watched at the last update."""
+        """The names that the session watched at the last update."""
         self._is_served = False
         self._news = asyncio.Event()
         self._has_ended = False
@@ -45,7 +45,7 @@ class Client:
         self._error: Exception | None = None
 
     async def receive(self, requests: AsyncIterable[bytes]) -> None:
-        """Takes the requests until there are no more."""
+        """Processes the requests until there are no more."""
         try:
             async for data in requests:
                 request = DiscoveryRequest.FromString(data)
@@ -60,7 +60,7 @@ class Client:
             self._news.set()
 
     def _note_refusal(self, request: DiscoveryRequest) -> None:
-        """Counts it, and logs the first one of a stream."""
+        """Counts a response that the client has rejected, and logs the first one of a stream."""
         metrics.REFUSALS.inc()
         if not self._has_refused:
             self._has_refused = True
@@ -68,7 +68,7 @@ class Client:
             log.warning("a gRPC client refused an answer and keeps the last one", extra=about)
 
     async def has_news(self) -> bool:
-        """Waits until there may be something to send. Returns False if the client has ended the stream."""
+        """Waits until there may be something to send. Returns False if the client has closed the stream."""
         while True:
             try:
                 async with asyncio.timeout(PATIENCE_S if self._is_held else None):
@@ -96,7 +96,7 @@ class Client:
         self._news.set()
 
     def close(self) -> None:
-        """Watches nothing any more."""
+        """Stops all watches."""
         for key in self._watched:
             self._assignments.unwatch(key, self)
         self._watched = frozenset()

@@ -1,7 +1,7 @@
 """Selects the instances of a service that gRPC clients can use, with their weights and zones.
 
-A client refuses the whole list for one entry that it does not like: a host name for an address, port 0, the same address twice, a gap in
-the priorities. Anyone may register such an instance, so each instance is checked here, and left out alone.
+A client rejects the whole list if one entry is invalid: a host name for an address, port 0, the same address twice, a gap in
+the priorities. Anyone may register such an instance, so each instance is checked here, and omitted if invalid.
 
 gRPC's round robin ignores the weights of endpoints, but not those of localities. So each zone and weight is a locality of its own.
 """
@@ -22,18 +22,19 @@ from rostra.common.model.topics import Entry
 from rostra.envoy.v3 import discovery_pb2 as envoy
 
 ZONE: Final = "zone"
-"""The key in a node's metadata."""
+"""The key for the zone in a node's metadata."""
 MAX_WEIGHT: Final = 0xFFFF
 MAX_ENDPOINTS: Final = 0xFFFF
-"""Clients refuse weights whose sum exceeds 32 bits. So many endpoints also fit into a message."""
+"""Clients refuse weights whose sum exceeds 32 bits. This many endpoints also fit into a message."""
 
 HEALTHY: Final = envoy.HEALTH_STATUS_HEALTHY
 DRAINING: Final = envoy.HEALTH_STATUS_DRAINING
 
 
 class Instance(Struct, frozen=True):
-    """An instance as clients see it. ``health`` is None if they do not get it. ``problem`` says why its address is unusable, else it is
-    empty. ``encoded`` is a ``LocalityLbEndpoints`` with this endpoint only; joined, several are one with all endpoints."""
+    """An instance as clients see it. ``health`` is None if it is omitted from their list. ``problem`` says why its address is unusable, or
+    is empty. ``encoded`` is a serialized ``LocalityLbEndpoints`` with only this endpoint; concatenating several gives one with all their
+    endpoints."""
 
     node: str
     service_id: str
@@ -47,7 +48,8 @@ class Instance(Struct, frozen=True):
 
 
 class Assignment(Struct, frozen=True):
-    """The response for a name. ``unusable`` are the instances that were left out although they serve, each with the reason."""
+    """The response for a name. ``unusable`` are the instances that were omitted for a reason other than their health, each with the
+    reason."""
 
     resource: envoy.ClusterLoadAssignment
     unusable: Sequence[tuple[Instance, str]]
@@ -85,8 +87,8 @@ def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Ass
 
 
 def _suffices(zone: str, matching: Sequence[Instance], places: Mapping[tuple[str, int], Sequence[Instance]]) -> bool:
-    """Whether the instances of a zone can serve its clients alone: half of them are healthy. gRPC sends all calls to the first priority
-    while one of its endpoints lives, however few they are."""
+    """Whether the instances of a zone can serve its clients alone, which needs at least half of them to be healthy. gRPC sends all calls to
+    the first priority as long as any of its endpoints is up, however few there are."""
     healthy = sum(instance.health == HEALTHY for place, found in places.items() if place[0] == zone for instance in found)
     return healthy > 0 and 2 * healthy >= sum(instance.zone == zone and not instance.problem for instance in matching)
 
@@ -126,14 +128,14 @@ def _instance(entry: Entry, *, only_passing: bool) -> Instance:
 
 
 def _status(instance: ServiceInstance) -> HealthStatus | None:
-    """Returns the state of an instance; None if it would be healthy were it not in maintenance."""
+    """Returns the state of an instance; None if it would be healthy if it were not in maintenance."""
     maintenance = (NODE_MAINTENANCE, f"{SERVICE_MAINTENANCE}{instance.service.id}")
     critical = [check.check_id for check in instance.checks if check.status is HealthStatus.CRITICAL]
     return None if critical and all(check_id in maintenance for check_id in critical) else instance.status
 
 
 def _address(text: str, port: int) -> tuple[tuple[str, int], str]:
-    """Returns the address in one spelling, so that no address is there twice, or what is wrong with it."""
+    """Returns the address in canonical form, so that duplicates are detected, and the reason why it is unusable, if any."""
     try:
         address = ip_address(text)
     except ValueError:

@@ -1,8 +1,8 @@
-"""The responses that never change: each name is a listener, whose calls all go to the cluster of the same name, whose endpoints come from
-the same stream.
+"""Builds the xDS resources that never change. Each name has a listener, which routes all calls to the cluster of the same name. That
+cluster gets its endpoints from the same stream.
 
-Clients get them for every valid name, also if there is no such service. gRPC takes a missing listener for a slow control plane, and would
-wait 15 s before a call fails.
+Clients get these for every valid name, even if there is no such service. gRPC would mistake a missing listener for a slow control plane,
+and wait 15 s before it fails a call.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def packed(type_url: str, message: Message) -> Any:
 
 
 def listener(name: str, *, is_valid: bool) -> Any:
-    """Returns the listener of a name. That of an invalid name has no route, so that each call fails at once."""
+    """Returns the listener of a name. That of an invalid name has no route, so that each call fails immediately."""
     route = envoy.Route(match=envoy.RouteMatch(prefix=""), route=envoy.RouteAction(cluster=name))
     host = envoy.VirtualHost(name=name, domains=["*"], routes=[route])
     manager = envoy.HttpConnectionManager(

@@ -1,7 +1,7 @@
-"""Parses the name that a program dials: ``xds:///NAME``.
+"""Parses the name that an application dials: ``xds:///NAME``.
 
-A name is what DNS takes before ``.service``, or the whole DNS name, so that one name works for DNS, xDS and certificates. gRPC cuts off a
-query (``?tag=v1``), so a tag can only be in front.
+A name is the part of a DNS name before ``.service``, or the whole DNS name, so that one name works for DNS, xDS and certificates. gRPC
+strips a query (``?tag=v1``), so a tag can only be a prefix.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ class Names:
         self._domains = tuple(split_name(domain.lower()) for domain in domains if domain)
 
     def find(self, name: str) -> ServiceName | None:
-        """Returns the service and tag that a name means, whether or not they exist. None: the name is invalid, for example because it has a
-        port. The catalog knows the port."""
+        """Returns the service and tag that a name means, whether or not they exist. Returns None if the name is invalid, for example
+        because it has a port; ports come from the catalog."""
         labels = split_name(name.lower())
         if not labels or b"" in labels or ":" in name or len(name) > MAX_LENGTH:
             return None

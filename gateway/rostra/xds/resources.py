@@ -17,7 +17,8 @@ ENDPOINTS: Final = f"{PREFIX}config.endpoint.v3.ClusterLoadAssignment"
 
 
 class Endpoints(Struct, frozen=True):
-    """The endpoints of a name. ``version`` is for people. Without a ``resource``, ``refusal`` says why the client may not have them."""
+    """The endpoints of a name. ``version`` is only informational. Without a ``resource``, ``refusal`` says why the client may not have
+    them."""
 
     version: str
     resource: Any | None

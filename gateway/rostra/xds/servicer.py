@@ -16,19 +16,19 @@ from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
 
 
 class DiscoveryServicer:
-    """With access control, each stream acts for its token, or for the agent's token for DNS."""
+    """Serves xDS streams. With access control, each stream uses its own token, or else the agent's DNS token."""
 
     def __init__(self, assignments: Assignments) -> None:
         self._assignments = assignments
 
     def add_to(self, handlers: Handlers) -> None:
-        """Adds the method under Envoy's name. It takes and gives bytes, so that Envoy's messages are loaded for the first client."""
+        """Adds the method under Envoy's name. It works on bytes, so that Envoy's messages load only for the first client."""
         method: grpc.RpcMethodHandler[bytes, bytes]
         method = grpc.stream_stream_rpc_method_handler(self.stream_aggregated_resources, request_deserializer=bytes)
         handlers.add_registered_method_handlers(SERVICE, {METHOD: method})
 
     async def stream_aggregated_resources(self, requests: AsyncIterable[bytes], context: object) -> AsyncIterator[bytes]:
-        """Answers until the client ends the stream."""
+        """Serves a stream until the client closes it."""
         with first_use("xDS"):
             import rostra.xds.endpoints  # noqa: F401 - the assignments need it, and cannot report a failure
             from rostra.xds.client import Client

@@ -1,7 +1,7 @@
 """The protocol of one stream: "state of the world" (https://www.envoyproxy.io/docs/envoy/latest/api-docs/xds_protocol).
 
-A client subscribes to names of a type. It answers each response with a request that has the response's nonce, and an error if it refuses
-the response. The caller sends ``next_response()`` until it is None, each time something has changed.
+A client subscribes to names of a type. It acknowledges each response with a request that has the response's nonce, and an error if it
+rejects the response. The caller sends ``next_response()`` until it is None, each time something has changed.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class _Subscription(Struct):
 
 
 class Session:
-    """``zone`` is that of the client; empty: unknown."""
+    """The protocol state of one stream. ``zone`` is the client's zone, or empty if unknown."""
 
     __slots__ = ("_due", "_last_nonce", "_names", "_subscriptions", "zone")
 
@@ -53,11 +53,11 @@ class Session:
 
     @property
     def dialed(self) -> Set[str]:
-        """The names of all types. A client asks for the endpoints of a name only after it has its listener and its cluster."""
+        """The names of all types. A client requests the endpoints of a name only after it has its listener and its cluster."""
         return _NOTHING.union(*(found.names for found in self._subscriptions.values()))
 
     def receive(self, request: DiscoveryRequest) -> bool:
-        """Takes a request. Returns whether a response may be due or ``watched`` has changed. Raises ``BadRequest`` if it has too many
+        """Processes a request. Returns whether a response may be due or ``watched`` has changed. Raises ``BadRequest`` if it has too many
         names."""
         if request.type_url not in (LISTENER, CLUSTER, ENDPOINTS):
             return False  # no response of ours refers to another type
@@ -69,7 +69,7 @@ class Session:
         if found is None:
             found = self._subscriptions[request.type_url] = _Subscription(is_due=True)
         elif request.response_nonce != found.nonce:
-            return False  # the client has not seen the last response yet, and will answer that one too
+            return False  # the client has not seen the last response yet, and will acknowledge that one too
         names = frozenset(request.resource_names)
         if names == found.names and not found.is_due:
             return False
@@ -78,7 +78,7 @@ class Session:
         return True
 
     def change(self, name: str, endpoints: Endpoints) -> None:
-        """Takes the new endpoints of a watched name. If the last ones have not been sent yet, they never are."""
+        """Queues the new endpoints of a watched name. They replace earlier ones that have not been sent yet."""
         self._due[name] = endpoints
 
     def next_response(self) -> DiscoveryResponse | None:
