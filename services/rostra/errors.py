@@ -3,13 +3,13 @@
 ::
 
     RostraError
-    ├── BadRequest            the input is invalid; ``field`` names the place; nothing was changed
+    ├── BadRequest            the input is invalid; ``field`` names the invalid part; nothing was changed
     │   └── ConfigError       invalid flags, keys or files: all problems, not only the first
-    ├── PermissionDenied      the token of the request is unknown, or lacks the right
+    ├── PermissionDenied      the token of the request is unknown, or lacks the permission
     │   └── UnknownToken      the token does not exist, or has expired
     ├── NotFound              the named thing does not exist
     │   └── NoTtl             the check exists, but has no TTL
-    ├── Conflict              the request contradicts the present state (a name taken, a store of another cluster)
+    ├── Conflict              the request contradicts the current state (a name taken, a store of another cluster)
     ├── Busy                  a bounded queue is full: try again after ``retry_after_s``
     │   ├── NoRoomForView     a view would exceed ``limits.max_view_bytes``
     │   ├── Overloaded        a write would wait too long; it was not applied
@@ -17,7 +17,7 @@
     ├── Unavailable           no response here or now; another server or a later attempt may succeed
     │   ├── NotLeader         this server is not the leader; ``leader`` names it, if known
     │   ├── NoLeader          no leader was found within the hold time; nothing was done
-    │   │   └── NotServed     the same for another cause than that there is none, which the text names
+    │   │   └── NotServed     a leader may exist, but could not serve the request; the text says why
     │   │       └── ViewLate  a view is large, and has not caught up in time
     │   ├── NotConnected      no connection to ``where`` could be made; nothing was sent
     │   ├── NoServers         no server is known; ``tried`` lists the addresses
@@ -32,7 +32,7 @@
     └── Unsupported           valid, but not supported by this version
 
 Invalid bytes from a peer are not among these errors: they are counted and dropped where they arrive. A broken invariant is an ``assert``
-and ends the process. ``rostra.common.rpc.status`` has the table that maps each error to a gRPC status and an HTTP code.
+and terminates the process. ``rostra.common.rpc.status`` has the table that maps each error to a gRPC status and an HTTP code.
 """
 
 from __future__ import annotations
@@ -42,27 +42,27 @@ from collections.abc import Sequence
 from rostra.hidden import without_credentials
 
 FOR_CLIENTS = "rpc error getting client: "
-"""The beginning of some errors, which only clients of Consul need."""
+"""The prefix of some error texts. It exists only because Consul's clients match it, and retry."""
 UNKNOWN_TOKEN = "ACL not found"  # noqa: S105 (an error text)
 VIEW_LIMIT = "limits.max_view_bytes"
 """The setting that ``NoRoomForView`` names."""
 TRY_LATER = "rate limit exceeded at this server (limits.request_limits): try again later"
 FORGOTTEN = "is no longer known"
-"""Ends the error for a repeated write that was applied before. Older servers send the same text."""
+"""The end of the error for a retried write that was already applied. Older servers send the same text."""
 OVERLOADED = f"{FOR_CLIENTS}too many writes are waiting; this one was not applied, try again later"
 NO_TTL = "does not have associated TTL"
 STILL_RECEIVING = "this agent is still receiving the answer from its server: it is large, or changes too fast"
 
 
 class RostraError(Exception):
-    """The base class. ``str(error)`` is one line for a person, without the credentials of a URL that it names."""
+    """The base class. ``str(error)`` is one line for a person, with the credentials of any URL hidden."""
 
     def __str__(self) -> str:
         return without_credentials(super().__str__())
 
 
 class BadRequest(RostraError):
-    """The caller's input is invalid. ``field`` names the place in the caller's spelling."""
+    """The caller's input is invalid. ``field`` names the invalid field as the caller spelled it."""
 
     def __init__(self, message: str, *, field: str = "") -> None:
         super().__init__(message)
@@ -78,8 +78,8 @@ class ConfigError(BadRequest):
 
 
 class PermissionDenied(RostraError):
-    """The token of the request is unknown (``ACL not found``), or lacks the right (``Permission denied``). Clients of Consul match these
-    texts."""
+    """The token of the request is unknown (``ACL not found``), or lacks the permission (``Permission denied``). Clients of Consul match
+    these texts."""
 
 
 class UnknownToken(PermissionDenied):
@@ -98,7 +98,8 @@ class NoTtl(NotFound):
 
 
 class Conflict(RostraError):
-    """The request contradicts the present state. If that ends by itself at a known time, ``retry_after_s`` are the seconds until then."""
+    """The request conflicts with the current state. If the conflict expires at a known time, ``retry_after_s`` is the number of seconds
+    until then."""
 
     def __init__(self, message: str, *, retry_after_s: float = 0.0) -> None:
         super().__init__(message)
@@ -118,7 +119,8 @@ class NoRoomForView(Busy):
 
 
 class Overloaded(Busy):
-    """A write would not finish within the hold time, and was not applied. Clients of Consul match the first words, and retry."""
+    """A write would not finish within the hold time (``performance.rpc_hold_timeout``), and was not applied. Clients of Consul match the
+    first words, and retry."""
 
     def __init__(self, message: str = OVERLOADED) -> None:
         super().__init__(message, retry_after_s=1.0)
@@ -129,7 +131,7 @@ class RateLimited(Busy):
 
 
 class Unavailable(RostraError):
-    """There is no response here or now. Another server or a later attempt may succeed."""
+    """This server cannot respond at the moment. Another server or a later attempt may succeed."""
 
 
 class NotLeader(Unavailable):
@@ -141,8 +143,8 @@ class NotLeader(Unavailable):
 
 
 class NoLeader(Unavailable):
-    """No leader was found within the hold time, and nothing was done. Clients of Consul match this text, and try again. Use it only if
-    there is no leader, as far as this process can know."""
+    """No leader was found within the hold time (``performance.rpc_hold_timeout``), and nothing was done. Clients of Consul match this text,
+    and try again. Use it only if there is no leader, as far as this process can know."""
 
     def __init__(self, message: str = "No cluster leader") -> None:
         super().__init__(message)
@@ -181,7 +183,7 @@ class NoServers(Unavailable):
 
 
 class NoPath(Unavailable):
-    """No living server of the datacenter is known. Clients of Consul match this text."""
+    """No live server of the datacenter is known. Clients of Consul match this text."""
 
     def __init__(self, message: str = "No path to datacenter") -> None:
         super().__init__(message)
@@ -208,8 +210,8 @@ class ViewLoading(NotReady):
 
 
 class Refused(Unavailable):
-    """The store of the log refuses the write, and nothing was done. It says the same to every server until an operator changes the cause,
-    so the write is not repeated."""
+    """The log's storage refuses the write, and nothing was done. It would refuse it for every server until an operator fixes the cause, so
+    the write is not retried."""
 
 
 class UnknownOutcome(Unavailable):

@@ -1,4 +1,4 @@
-"""The version. ``pyproject.toml``, ``rostra version``, the gossip tag ``build`` and the banner all read it here."""
+"""The version. ``pyproject.toml``, ``rostra version``, the gossip tag ``build`` and the banner all read it from here."""
 
 VERSION = "0.12.0"
 
@@ -10,13 +10,13 @@ CONSUL_VERSION = "1.22.0"
 
 
 def as_consul(version: str) -> str:
-    """A version of rostra as the HTTP API names it, because programs read there which requests they may send. Comparisons of
-    semantic versions ignore what comes after the plus sign. Unknown stays empty."""
+    """Returns a rostra version as the HTTP API reports it: Consul's version, with rostra's after a plus sign. Clients use it to decide
+    which requests they may send, and semantic version comparisons ignore what follows the plus sign. An empty version stays empty."""
     return version and f"{CONSUL_VERSION}+rostra.{version}"
 
 
 def own_version(named: str) -> str:
-    """The version of rostra in a version of the HTTP API. Any other text is returned as it is."""
+    """Extracts rostra's version from the result of ``as_consul``. Any other text is returned unchanged."""
     return named.partition("+rostra.")[2] or named
 
 

@@ -1,4 +1,4 @@
-"""What the users of botocore share."""
+"""Helpers for the modules that call AWS through botocore."""
 
 from __future__ import annotations
 
@@ -7,5 +7,5 @@ from typing import Any
 
 
 def configured_region(session: Any) -> str | None:
-    """The region as AWS's own tools find it. Of the two variables, botocore reads only ``AWS_DEFAULT_REGION``."""
+    """Returns the AWS region as AWS's own tools determine it. botocore alone would read ``AWS_DEFAULT_REGION`` but not ``AWS_REGION``."""
     return os.environ.get("AWS_REGION") or session.get_config_variable("region") or None

@@ -30,7 +30,7 @@ class Compatibility(Struct, frozen=True):
 
     all_critical_nxdomain: Annotated[bool, _key(
         "As Consul: a service or prepared query without a healthy instance returns NXDOMAIN.")] = True
-    """On by default, because resolvers and load balancers treat NXDOMAIN and NODATA differently."""
+    """This is on by default, because resolvers and load balancers treat NXDOMAIN and NODATA differently."""
     empty_names_nxdomain: Annotated[bool, _key(
         "As Consul: names that only have other names below them, the apex and ns return NXDOMAIN.")] = False
     node_nodata_without_soa: Annotated[bool, _key(

@@ -1,4 +1,4 @@
-"""Keeps the variables that the agent sets for its own libraries away from the programs that it starts."""
+"""Tracks the environment variables that the agent sets for its own libraries, so that child processes do not inherit them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ IMAGE_VARIABLE: Final = f"{INTERNAL_PREFIX}IMAGE"
 """Set by the entry point of the container image. It is a variable so that it survives a restart of the process."""
 
 _originals: Final[dict[tuple[str, str], str | None]] = {}
-"""The operator's value for each name and value that the agent has set; None if there was none."""
+"""The original value of each variable that the agent has set, by name and new value. None means that the variable was unset."""
 
 
 def set_own_variable(name: str, value: str, *, overrides: bool = False) -> None:
@@ -28,5 +28,5 @@ def initial_environment() -> dict[str, str]:
 
 
 def child_environment() -> dict[str, str]:
-    """Returns the operator's environment."""
+    """Returns the environment for a child process: the operator's, without rostra's internal variables."""
     return {name: value for name, value in initial_environment().items() if not name.startswith(INTERNAL_PREFIX)}

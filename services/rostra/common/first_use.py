@@ -1,7 +1,7 @@
-"""Loads modules when a running agent first needs them (docs/design/processes.md#what-a-process-loads).
+"""Imports modules lazily, when a running agent first needs them (docs/design/processes.md#what-a-process-loads).
 
-Such an import can fail: the process may be out of file descriptors, or the package may have been upgraded under it. The caller then gets
-``Unavailable``, and the next use tries again.
+Such an import can fail: the process may be out of file descriptors, or the package may have been upgraded since it started. The caller then
+gets ``Unavailable``, and the next use tries again.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ REPLACED: Final = "the installed rostra has changed since this process started: 
 
 @contextmanager
 def first_use(what: str) -> Iterator[None]:
-    """Encloses the import statements for ``what``. Raises ``Unavailable`` if they fail."""
+    """Wraps the import statements for the feature named ``what``. Raises ``Unavailable`` if they fail."""
     try:
         yield
     except (ImportError, OSError, Unavailable) as error:
@@ -31,7 +31,7 @@ def first_use(what: str) -> Iterator[None]:
 
 
 def made_at_first_use(what: str, make: Callable[[], T]) -> T:
-    """Stands for the object that ``make`` imports and returns. It is made when one of its attributes is first read."""
+    """Returns a proxy for the object that ``make`` imports and returns. ``make`` is called when an attribute is first read."""
     made: list[T] = []
 
     class StandIn:
@@ -45,7 +45,8 @@ def made_at_first_use(what: str, make: Callable[[], T]) -> T:
 
 
 def import_only(package: str, *modules: str) -> None:
-    """Imports a library with only the names that these modules of it have. Its ``__init__`` runs when another name is first read."""
+    """Imports only the given submodules of a package, and exposes their names on the package. The package's ``__init__`` runs only when
+    another name is first read."""
     if package in sys.modules or (spec := find_spec(package)) is None or (loader := spec.loader) is None:
         return
     library = sys.modules[package] = module_from_spec(spec)
@@ -66,7 +67,7 @@ def import_only(package: str, *modules: str) -> None:
 
 
 class _Pin:
-    """An import hook that finds nothing, but refuses rostra's modules after an installer has written or removed ``version.py``."""
+    """An import hook that loads nothing itself, but rejects rostra's modules once an installer has rewritten or removed ``version.py``."""
 
     def __init__(self) -> None:
         self.stamp = _stamp()
@@ -77,12 +78,12 @@ class _Pin:
 
 
 def pin_version() -> None:
-    """From now on, each import of a module of another installation raises ``Unavailable``, so that two versions never mix."""
+    """Makes every later import from rostra raise ``Unavailable`` if the installation has changed, so that two versions never mix."""
     sys.meta_path.insert(0, _Pin())
 
 
 def check_version() -> None:
-    """Raises ``Unavailable`` if the files of the package are no longer the pinned ones. For files that are no modules."""
+    """Raises ``Unavailable`` if the installation has changed since ``pin_version``. Call it before reading a data file of the package."""
     if any(isinstance(hook, _Pin) and hook.stamp != _stamp() for hook in sys.meta_path):
         raise Unavailable(REPLACED)
 

@@ -1,8 +1,12 @@
-"""Hints: numbers in shared memory that show the processes of one host that nothing has changed (docs/design/processes.md#hints).
+"""Hints: numbers in shared memory, by which the role processes on one host detect without a gRPC call that nothing has changed
+(docs/design/processes.md#hints).
 
-The owner publishes the next number before the change is visible anywhere. A hint only saves a call: in any doubt, a reader gets None, and
-asks over gRPC. The page is an anonymous file, so a stalled disk cannot block its owner. A socket that is named after the owner's
-process hands it out, together with a pipe that closes when the owner ends.
+The owner (``Hint``) publishes a new number, such as a read index, before the change is visible anywhere. A reader (``HintReader``) that
+sees the same number as before may reuse its last barrier or response. A hint only saves a call: whenever it cannot be trusted, the reader
+gets None and calls the owner over gRPC.
+
+The shared page is an anonymous file, so a stalled disk cannot block its owner. Readers get it from a unix socket that is named after the
+owner's process, together with a pipe that closes when the owner exits.
 """
 
 from __future__ import annotations
@@ -38,32 +42,36 @@ from rostra.v1.processes_pb2 import NodeProcess
 log = logging.getLogger("rostra.agent")
 
 Mark: TypeAlias = tuple[object, int]
-"""A page and its number. Numbers of different pages are unrelated."""
+"""The identity of a shared page, and the number on it. Numbers from different pages are unrelated."""
 
 DIRECTORY: Final = "hints"
-"""In the data directory. It has only the sockets, so that containers can share it and keep their data apart."""
+"""The subdirectory of the data directory for the sockets. It contains nothing else, so containers can share it and keep their data
+separate."""
 RETRY_S: Final = 1.0
 HANDSHAKE_S: Final = 0.05
 """A slower handshake is repeated, because the reader must subtract its duration from every deadline."""
 _VALUE: Final = struct.Struct("=Qd")
 _PAGE: Final = struct.Struct("=16sI")
-"""The number and its deadline, and a checksum of these and the scope. The checksum also detects a torn read."""
+"""The page layout: the number and its deadline, then a checksum of these and the scope. The checksum also detects a torn read."""
 _READS: Final = _PAGE.size
-"""The offset of a byte in which readers count their reads, so that a follower keeps its read grant. Counts may be lost."""
+"""The offset of a byte in which readers count their reads, so that a follower knows that its read grant (its permission to serve reads
+without calling the leader) is still in use. Increments may be lost."""
 _CLOCK: Final = struct.Struct("=d")
 _ID_DIGITS: Final = 7
-"""A socket's name is the role's initial and this much of the process ID. Its path then fits wherever ``consensus.sock`` does."""
+"""A socket's name is the role's initial and this many digits of the process ID. Its path then fits wherever ``consensus.sock`` does."""
 _UP: Final = frozenset(state.value for state in ProcessState if state.is_up)
 
 SAVED_READS: Final = Counter("rostra_hinted_reads", "Reads that reused the last barrier or response, since nothing had changed", ["reused"])
 
 
 class Publishers:
-    """The process that gossip has admitted for each role. There is none while gossip does not respond."""
+    """Tracks which process may publish the hint for each role of this node: the one that the gossip role has accepted for it. No process
+    may publish while the gossip role does not respond."""
 
     def __init__(self) -> None:
         self.own_id = secrets.token_hex(8)
         self.ids: dict[str, str] = {}
+        """The ID of the accepted process, by role."""
         self.listeners: list[Callable[[], None]] = []
 
     def follow(self, processes: Iterable[NodeProcess]) -> None:
@@ -73,7 +81,7 @@ class Publishers:
 
 
 class Hint(Part):
-    """The owner's side. Without a ``directory``, only this process reads it."""
+    """The publishing side of a hint. Without a ``directory``, it is not shared, and only this process reads it."""
 
     def __init__(self, role: str, directory: Path | None, publishers: Publishers) -> None:
         self.name = f"hint of {role}"
@@ -89,7 +97,8 @@ class Hint(Part):
         publishers.listeners.append(lambda: self.publish(*self._last))
 
     def publish(self, number: int, deadline: float, scope: str) -> None:
-        """Publishes ``number`` until ``deadline`` on ``uptime_s``, for readers that expect the same ``scope``. 0 withdraws the hint."""
+        """Publishes ``number``, valid until ``deadline`` on the ``uptime_s`` clock, for readers that expect the same ``scope``. The number
+        0 withdraws the hint."""
         self._last = number, deadline, scope
         is_admitted = self._publishers.ids.get(self._role) == self.process_id
         value = _VALUE.pack(number if is_admitted else 0, deadline)
@@ -100,10 +109,11 @@ class Hint(Part):
         self.publish(self._changes, math.inf, scope)
 
     def mark(self, scope: str) -> Mark | None:
-        """Returns the count of changes, for a reader in this process."""
+        """Returns the current count of changes, for a reader in this process."""
         return self, self._changes
 
     def take_reads(self) -> int:
+        """Returns the number of reads since the last call, and resets it."""
         reads, self._page[_READS] = self._page[_READS], 0
         return reads
 
@@ -147,7 +157,7 @@ class Hint(Part):
 
 
 class _Page:
-    """The page of another process. The constructor blocks, and raises ``OSError``, ``ValueError`` or ``struct.error``."""
+    """The mapped page of another process. The constructor blocks, and raises ``OSError``, ``ValueError`` or ``struct.error``."""
 
     def __init__(self, path: Path, owner: str) -> None:
         self.owner = owner
@@ -163,14 +173,15 @@ class _Page:
             raise TimeoutError
         file, lifeline = descriptors
         self.lead_s: float = _CLOCK.unpack(clock)[0] - asked_at
-        """The owner's clock is ahead by at most this much. A container can have its own offset."""
+        """The maximum by which the owner's clock is ahead of this process's clock. A container can have its own clock offset."""
         self.memory = mmap.mmap(file, _READS + 1)
         self.owner_end = select.poll()
         self.owner_end.register(lifeline, select.POLLIN)
 
 
 class HintReader:
-    """The side of another process. It connects when it is used, and only to the process that gossip has admitted."""
+    """The reading side of a hint, in another process. It connects on first use, and only to the process that ``Publishers`` lists for the
+    role."""
 
     def __init__(self, role: str, directory: Path, publishers: Publishers) -> None:
         self._role = role
@@ -180,7 +191,8 @@ class HintReader:
         self._retry_at = 0.0
 
     def mark(self, scope: str) -> Mark | None:
-        """Returns the number for requests that arrived before this call, or None if the service must be asked."""
+        """Returns the hint's value, which is valid for requests that arrived before this call. Returns None if the owner must be called
+        instead."""
         page, owner = self._page, self._publishers.ids.get(self._role)
         if page is None or page.owner != owner or page.owner_end.poll(0):
             if owner and uptime_s() >= self._retry_at:
@@ -201,7 +213,8 @@ class HintReader:
 
 
 def read_scope(cluster_id: str, process_id: str) -> str:
-    """Returns the scope of a read index. A reader names the consensus process behind its connection, since another may have another log."""
+    """Returns the scope under which a read index is published. It includes the ID of the consensus process that the reader is connected to,
+    because another process may have a different log."""
     return cluster_id + process_id
 
 

@@ -1,12 +1,12 @@
-"""Checks an LMDB file in a child process, before the agent uses it.
+"""Checks an LMDB file for corruption in a child process, before the agent uses the file.
 
-LMDB maps its file into memory, so a corrupt page or a truncated file can end the process that reads it with a signal. The agent must report
-why it does not start, so the parent explains how the child ended.
+LMDB maps its file into memory, so a corrupt page or a truncated file can kill the reading process with a signal. The agent must be able to
+report why it does not start, so a child takes that risk, and the parent interprets how it exited.
 
-Only an error that the child reports, or a signal that a bad page causes, counts as damage. If anything else ended the check (a person, or
-the kernel because of too little memory), the agent logs a warning and continues.
+Only an error that the child reports, or a signal that a bad page causes, counts as corruption. If anything else killed the check (an
+operator, or the kernel for lack of memory), the agent logs a warning and continues.
 
-``python -m rostra.common.lmdb_check FILE`` reads a file that has one table. The log of consensus has a child of its own.
+``python -m rostra.common.lmdb_check FILE`` checks a file that has one table. The Raft log has its own checker module.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ import lmdb
 
 EXIT_CORRUPT: Final = 3
 SIGNALS_OF_CORRUPTION: Final = frozenset({signal.SIGBUS, signal.SIGSEGV, signal.SIGABRT, signal.SIGFPE, signal.SIGILL})
-"""The signals that can end a process that reads a bad page."""
+"""The signals that can kill a process that reads a bad page."""
 CORRUPTION: Final = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError, lmdb.NotFoundError)
 """LMDB's errors that mean a corrupt file. The others are problems of the machine: memory, locks, permissions."""
 
 
 class Finding(NamedTuple):
-    """How a check has ended. Both texts are empty if the file is whole."""
+    """The result of a check. Both texts are empty if the file is intact."""
 
     corruption: str = ""
     interruption: str = ""
-    """Why the check has no result."""
+    """The reason why the check could not finish."""
 
 
 class Extent(NamedTuple):
-    """The length of a file in bytes, and the length that its head announces."""
+    """The actual size of a file in bytes, and the size that its header declares."""
 
     size: int
     announced: int
@@ -47,16 +47,16 @@ class Extent(NamedTuple):
 
 
 def start_check(module: str, path: Path) -> subprocess.Popen[str]:
-    """Runs the module as a child. It reports damage with one line on standard error and ``EXIT_CORRUPT``."""
+    """Starts the checker module as a child process. The child reports corruption with one line on standard error and ``EXIT_CORRUPT``."""
     command = [sys.executable, "-P", "-m", module, str(path)]
-    # The child gets its own session: otherwise Ctrl-C in a terminal would also end the child.
+    # The child gets its own session: otherwise Ctrl-C in a terminal would also kill the child.
     return subprocess.Popen(  # noqa: S603
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True
     )
 
 
 def finding_of(child: subprocess.Popen[str]) -> Finding:
-    """Waits for the end of the child."""
+    """Waits for the child to exit, and interprets its exit status."""
     _, errors = child.communicate()
     code = child.wait()
     reason = errors.strip().rpartition("\n")[2]
@@ -70,22 +70,25 @@ def finding_of(child: subprocess.Popen[str]) -> Finding:
 
 
 def check_table(path: Path) -> Finding:
-    """Checks a file of one table in a child process. An empty file counts as corrupt, although LMDB would take it for a new one."""
+    """Checks a file with one table in a child process. An empty file counts as corrupt, although LMDB would treat it as a new one."""
     if not path.stat().st_size:
         return Finding(corruption="it is empty")
     return finding_of(start_check("rostra.common.lmdb_check", path))
 
 
 def extent_of(path: Path) -> Extent:
-    """Reads no page beyond the first two."""
+    """Returns the actual and the declared size of the file. Reads only the first two pages."""
     with lmdb.open(str(path), subdir=False, readonly=True, lock=False, max_dbs=4) as environment:
         pages, page_size = environment.info()["last_pgno"] + 1, environment.stat()["psize"]
     return Extent(os.stat(path).st_size, pages * page_size, page_size)
 
 
 def _corruption_of_table(path: Path) -> str:
-    """LMDB counts pages at the end that a transaction took and gave back, but never writes them. So whole pages may be missing from a
-    sound file, and only reading shows whether they were in use."""
+    """Reads the whole table, and returns a description of any corruption, or an empty string.
+
+    The declared size includes pages at the end that a transaction allocated and freed without writing them. Whole pages may therefore be
+    missing from an intact file, and only reading shows whether they were in use.
+    """
     extent = extent_of(path)
     if extent.size < extent.announced and extent.size % extent.page_size:
         return f"it is {extent}"
@@ -103,7 +106,7 @@ def main() -> None:
     """Runs the check in the child process."""
     try:
         corruption = _corruption_of_table(Path(sys.argv[1]))
-    except (*CORRUPTION, lmdb.IncompatibleError) as error:  # the second: the copy misses pages
+    except (*CORRUPTION, lmdb.IncompatibleError) as error:  # IncompatibleError: the copy lacks pages
         corruption = str(error).removeprefix(f"{sys.argv[1]}: ")
     except (OSError, lmdb.Error) as error:  # a problem of the machine: opening the file reports it again
         sys.exit(str(error))

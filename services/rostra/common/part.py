@@ -1,10 +1,10 @@
-"""The base of the parts that a process runs beside its roles (``rostra.agent.process.Role``)."""
+"""The base class of the auxiliary components that a process runs beside its roles. It implements ``rostra.agent.process.Role``."""
 
 from collections.abc import Mapping
 
 
 class Part:
-    """By default a part is always ready, opens and closes nothing, and has no numbers."""
+    """A component that by default is always ready, does nothing on start and stop, and has no statistics."""
 
     @property
     def ready(self) -> bool:

@@ -11,9 +11,10 @@ class EncryptedKey(ValueError):
 
 
 def load_private_key(pem: bytes) -> PrivateKeyTypes:
-    """Raises ``ValueError`` if the data has no key, or an encrypted one.
+    """Parses a PEM private key. Raises ``ValueError`` if the data has no key, or an encrypted one.
 
-    ``cryptography`` raises ``TypeError`` for the latter. A caller that caught it would also take a changed library for a corrupt file.
+    ``cryptography`` raises ``TypeError`` for an encrypted key. If callers caught that, they would also mistake a changed library API for a
+    corrupt file.
     """
     try:
         return load_pem_private_key(pem, None)

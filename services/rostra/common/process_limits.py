@@ -18,7 +18,7 @@ from typing import Any, Final
 from rostra.common.system import highest_open_files
 
 SPARE_FILES: Final = 64
-"""Descriptors that other threads may open while a program is started."""
+"""The number of descriptors that other threads may open while a child process is being started."""
 
 _umask = -1
 _open_files: tuple[int, int] | None = None
@@ -37,19 +37,20 @@ def set_agent_limits() -> None:
 
 
 def start_program(args: Sequence[str | bytes], **options: Any) -> subprocess.Popen[bytes]:
-    """``subprocess.Popen`` with the umask and the limit that the agent was started with.
+    """Calls ``subprocess.Popen`` with the umask and the open-file limit that the agent was started with.
 
     A child inherits the current limit, so the agent lowers its own limit during the start. This is harmless if the last ``SPARE_FILES``
-    descriptors below the limit are free. Otherwise the agent sets the child's limit just after its start.
-    ``preexec_fn`` is not used, because it would copy the whole agent each time."""
+    descriptors below the limit are free. Otherwise the agent sets the child's limit just after its start. ``preexec_fn`` is not used,
+    because it would copy the whole agent each time.
+    """
     if _open_files is None or _open_files[0] == _open_files[1]:
-        return subprocess.Popen(args, umask=_umask, **options)  # noqa: S603 - the caller's to judge
+        return subprocess.Popen(args, umask=_umask, **options)  # noqa: S603 - the caller validates the command
     soft, hard = _open_files
     is_lowered = all(map(_is_free, range(soft - SPARE_FILES, soft)))
     try:
         if is_lowered:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-        process = subprocess.Popen(args, umask=_umask, **options)  # noqa: S603 - the caller's to judge
+        process = subprocess.Popen(args, umask=_umask, **options)  # noqa: S603 - the caller validates the command
     finally:
         if is_lowered:
             resource.setrlimit(resource.RLIMIT_NOFILE, (highest_open_files(soft, hard), hard))
@@ -68,7 +69,7 @@ def _is_free(descriptor: int) -> bool:
 
 
 def shared_opener(mode: int) -> Callable[[str, int], int]:
-    """An ``opener`` for ``open``. New files get this mode, restricted by the umask that the agent was started with."""
+    """Returns an ``opener`` for ``open``. New files get this mode, restricted by the umask that the agent was started with."""
 
     def opener(path: str, flags: int) -> int:
         try:

@@ -1,4 +1,4 @@
-"""What differs between Linux and macOS (docs/reference/macos.md). Client commands also import this module on Windows."""
+"""Hides the differences between Linux and macOS (docs/reference/macos.md). Client commands also import this module on Windows."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ def temporary_socket(kind: socket.SocketKind) -> Iterator[socket.socket]:
 
 
 def boot_id() -> str:
-    """Returns the ID of this boot of the machine; empty if the system does not tell it."""
+    """Returns the ID of the machine's current boot, or an empty string if the system provides none."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     except OSError:

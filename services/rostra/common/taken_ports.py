@@ -1,4 +1,8 @@
-"""Opens a default port that another process used at the start, once it is free (docs/design/configuration.md#ports-and-sockets)."""
+"""Handles a default port that another process was using when the agent started: the agent runs without it, and opens it once it is free
+(docs/design/configuration.md#ports-and-sockets).
+
+Until then the port is reported as a trouble, a persistent problem that ``rostra status`` shows.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +20,12 @@ log = logging.getLogger("rostra.agent")
 
 AGAIN_S: Final = 1.0
 FREE_S: Final = 10.0
-"""A port must stay free for this long. Its owner may only be restarting."""
+"""How long a port must stay free before it is opened, because its owner may only be restarting."""
 KIND: Final = "port_closed"
 _AFTER_NAME: Final = ": cannot listen on "
-"""Follows the listener's name in the errors of ``rostra.common.net.listening``."""
+"""The text that follows the listener's name in the errors of ``rostra.common.net.listening``."""
 _IN_PART: Final = "Another address is open. "
-"""Precedes the details of a listener that still serves clients."""
+"""The prefix of a trouble's details if the listener still serves clients on another address."""
 
 Open: TypeAlias = Callable[[], Awaitable[None]]
 
@@ -35,7 +39,7 @@ class TakenPorts:
         self._has_open_port = False
 
     def open_when_free(self, error: AddressTaken, is_free: Callable[[], bool], open_port: Open) -> None:
-        """Calls ``open_port`` in the background once ``is_free`` has held for ``FREE_S``."""
+        """Calls ``open_port`` in the background once ``is_free`` has been true for ``FREE_S``."""
         log.warning("%s; it stays closed until it is free", error)
         self._errors.add(str(error))
         self._report()
@@ -47,7 +51,7 @@ class TakenPorts:
         self._report()
 
     async def close(self) -> None:
-        """Returns when no further port can open."""
+        """Stops waiting. No further port is opened after this returns."""
         waiting, self._waiting = self._waiting, []
         for task in waiting:
             task.cancel()
@@ -77,7 +81,8 @@ def taken_in(found: Iterable[Trouble]) -> list[str]:
 
 
 async def _stays_free(is_free: Callable[[], bool]) -> None:
-    """Counts probes instead of time, because a stalled process has not seen the port."""
+    """Returns once the port has been free for ``FREE_S``. Counts probes instead of time, because a stalled process has not observed the
+    port."""
     free_probes = 0
     while free_probes <= FREE_S / AGAIN_S:
         await asyncio.sleep(AGAIN_S)

@@ -1,4 +1,4 @@
-"""The width of the terminal."""
+"""Determines the width of the terminal."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ WIDTH_MIN = 40
 
 
 def width(otherwise: int) -> int:
-    """The width of the terminal on standard output. Returns ``otherwise`` if the output is a file or a pipe."""
+    """Returns the width of the terminal on standard output. Returns ``otherwise`` if the output is a file or a pipe."""
     try:
         columns = os.get_terminal_size(sys.stdout.fileno()).columns
     except (OSError, ValueError):
         return otherwise
-    return max(columns, WIDTH_MIN) if columns else otherwise  # a terminal that does not know its size says 0
+    return max(columns, WIDTH_MIN) if columns else otherwise  # a terminal that does not know its size reports 0

@@ -3,15 +3,15 @@
 ``levels``       resources, and levels of access to them
 ``rules``        reads the text of a policy
 ``identities``   templated policies, among them service and node identities
-``permissions``  merges policies, decides and explains, and names what may be seen
+``permissions``  merges policies, decides and explains, and identifies what a token may read
 ``scope``        the decisions about the names of one resource; ``ranges`` finds each by one binary search
 ``grants``       the permissions of a token, from its policies, roles and identities
-``questions``    asks permissions about one name or prefix; ``proto`` has questions and verdicts as messages
-``caller``       who a request acts for
-``hiding``       whether a list may lack entries for want of permissions
+``questions``    authorization checks on one name or prefix; ``proto`` converts them and their results to messages
+``caller``       the identity that a request acts for
+``hiding``       whether ACLs may have filtered a list
 ``operations``   the permissions that operations through gossip need
 ``link_use``     the permissions that a link to another cluster requires
-``modes``        off, report or on: what processes compare
+``modes``        whether access control is off, report-only or on
 """
 
 from rostra.common.access.caller import Caller

@@ -1,4 +1,4 @@
-"""Who a request acts for, and what that token allows."""
+"""``Caller``: the identity that a request acts for, with the permissions of its token. Every ACL decision goes through it."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ from rostra.common.access.rules import Rule
 from rostra.errors import PermissionDenied
 
 MAX_SHOWN: Final = 1024
-"""Most characters of a name in an error."""
+"""The maximum number of characters of a name that an error message shows."""
 
 
 class Caller:
-    """``accessor_id`` names the token. Every decision about a request is made by one of these methods. ``may_write_all``: it may write
-    everything in the catalog, so a write needs no closer look. ``list_level`` is what it needs on a key to learn its name: ``LIST`` under
-    the key list policy, which only the catalog knows."""
+    """The token behind a request. Every access decision about the request is made by one of these methods.
+
+    ``accessor_id`` identifies the token. ``may_write_all`` is true if it may write everything in the catalog, so that a write needs no
+    further check. ``list_level`` is the access level that it needs on a key to see the key's name. That is ``LIST`` if the key list policy
+    is enabled, which only the catalog knows.
+    """
 
     __slots__ = ("accessor_id", "list_level", "may_write_all", "name", "permissions")
 
@@ -39,7 +42,7 @@ class Caller:
         return self.permissions.allows(resource, level, name)
 
     def allows_all(self, resource: Resource, level: Level, prefix: str) -> bool:
-        """Whether ``level`` is granted on every name that begins with ``prefix``."""
+        """Whether ``level`` is granted on every name that starts with ``prefix``."""
         return self.permissions[resource].allows_all(prefix, level)
 
     def allows_any(self, resource: Resource, level: Level) -> bool:
@@ -47,11 +50,11 @@ class Caller:
         return self.permissions[resource].highest().level >= level
 
     def hides(self, resource: Resource, name: str) -> bool:
-        """Whether lists leave out the entries with this name. It decides no request, so report mode does not report it."""
+        """Whether lists omit the entries with this name. This rejects no request, so report mode does not log it."""
         return not self.permissions.allows(resource, Level.READ, name)
 
     def hides_any(self, resource: Resource, prefix: str = "") -> bool:
-        """Whether ``hides`` is true of a name that begins with ``prefix``, also of one that does not exist."""
+        """Whether ``hides`` is true for any name that starts with ``prefix``, including names that do not exist."""
         return not self.permissions[resource].allows_all(prefix, Level.READ)
 
     def require(self, resource: Resource, level: Level, name: str = "") -> None:
@@ -60,25 +63,29 @@ class Caller:
             raise PermissionDenied(self.refusal(resource, level, name))
 
     def require_all(self, resource: Resource, level: Level, prefix: str) -> None:
-        """Raises ``PermissionDenied`` if ``level`` is not granted on every name that begins with ``prefix``."""
+        """Raises ``PermissionDenied`` if ``level`` is not granted on every name that starts with ``prefix``."""
         if not self.allows_all(resource, level, prefix):
             raise PermissionDenied(self.refusal(resource, level, prefix) + " and all names that begin with it")
 
     def visible_set(self, *resources: Resource) -> str:
-        """Names what may be read and listed of these resources. Callers with the same one may share a response."""
+        """Returns an identifier for what this caller may read and list of these resources. Callers with the same identifier may share a
+        response."""
         name = self.permissions.visible_set(*resources)
         return name + self.permissions.listable_set() if self.list_level is Level.LIST and Resource.KEY in resources else name
 
     def refusal(self, resource: Resource, level: Level, name: str | None = "") -> str:
-        """The text of an error. Clients match its first two words. ``name`` is None if the caller must not learn it."""
+        """Returns the text of a permission error. Clients match its first two words. ``name`` is None if the caller must not learn it."""
         shown = (name or "")[:MAX_SHOWN].encode(errors="replace").decode()  # a key need not be text
         on = "" if resource in WHOLE or name is None else f" on {json.dumps(shown, ensure_ascii=False)}"
         return f"Permission denied: token with AccessorID '{self.accessor_id}' lacks permission '{resource}:{level.word}'{on}"
 
 
 class ReportingCaller(Caller):
-    """Is allowed everything but what its token may not do with access control itself: a token that anyone created would stay valid after
-    report mode. ``report`` gets a line for each right that is missing."""
+    """A caller in report mode, in which missing permissions are reported but not enforced. ``report`` is called with a line for each
+    missing permission.
+
+    Permissions on ACLs themselves are still enforced, because a token that anyone could create would stay valid after report mode.
+    """
 
     __slots__ = ("_report",)
 
@@ -111,7 +118,7 @@ class ReportingCaller(Caller):
 
 
 class JointCaller(Caller):
-    """A token whose secret has further permissions in this process. It is allowed what ``token`` or ``further`` is."""
+    """A token whose secret has additional permissions in this process. It is allowed whatever ``token`` or ``further`` allows."""
 
     __slots__ = ("_further", "_token")
 
@@ -142,6 +149,6 @@ class JointCaller(Caller):
 
 @cache
 def unrestricted() -> Caller:
-    """The caller of every request while access control is off."""
+    """Returns the caller for every request while access control is off."""
     everything = [Rule(resource, "", True, Level.WRITE, Level.WRITE if resource is Resource.SERVICE else None) for resource in Resource]
     return Caller("", Permissions([Policy("access control is off", everything)], datacenter="", default=Level.WRITE))

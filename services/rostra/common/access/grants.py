@@ -1,7 +1,7 @@
-"""Makes the permissions of a token from its record, policies and roles. Tokens with the same links share them.
+"""Computes and caches the permissions of tokens from their policies, roles and identities. Tokens with the same sources share one result.
 
-A token has no permissions at all, whatever the default policy is, if one of its policies cannot be read or if it has too many rules:
-without some of its rules, the others could grant more than was meant.
+A token has no permissions at all, regardless of the default policy, if one of its policies cannot be parsed or if it has too many rules.
+Without some of its rules, the others could grant more than was intended.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from rostra.common.model.access import Policy as StoredPolicy
 from rostra.errors import BadRequest
 
 MAX_TEXT: Final = 4096
-"""Most characters of policies that are read at once: 5 ms."""
+"""The maximum policy text, in characters, that is parsed synchronously. This takes 5 ms."""
 MAX_MERGED: Final = 1000
-"""Most rules that are merged at once: 3 ms."""
+"""The maximum number of rules that are merged synchronously. This takes 3 ms."""
 _KEPT_MAX: Final = 200_000
-"""Most rules of all kept permissions. The least recently used go first."""
+"""The maximum number of rules in the cache. The least recently used entries are evicted first."""
 _OVERHEAD: Final = 16
-"""The size of an entry without rules, in rules."""
+"""The size that each cache entry counts for in addition to its rules, in rules."""
 
 
 class _Links(NamedTuple):
-    """What permissions are made of. Policies are compared as a whole, so a changed one makes new permissions."""
+    """The inputs of a token's permissions, and their cache key. Policies are compared by content, so a changed policy gives a new key."""
 
     policies: tuple[StoredPolicy, ...]
     services: frozenset[ServiceIdentity]
@@ -47,7 +47,8 @@ class _Read(Struct, frozen=True, weakref=True):
 
 
 class _Made(NamedTuple):
-    """``users`` has the keys of the tokens that were last seen with these permissions."""
+    """Merged permissions with the parsed policies behind them. ``users`` has the keys of the tokens that were last seen with these
+    permissions."""
 
     permissions: Permissions
     read: list[_Read]
@@ -60,10 +61,12 @@ class _Made(NamedTuple):
 
 
 class Grants:
-    """The permissions of tokens in one datacenter. ``default`` is the default policy: ``Level.DENY``, or ``Level.WRITE`` for "allow".
-    ``report`` gets a line for each token without permissions because of its policies. ``key_of`` names a token for ``forget_token``.
+    """The cache of token permissions in one datacenter. Permissions stay cached while a token has them, and a parsed policy while cached
+    permissions need it.
 
-    Permissions are kept while a token has them, and the rules of a policy while such permissions need them."""
+    ``default`` is the default policy: ``Level.DENY``, or ``Level.WRITE`` for "allow". ``report`` is called with a line for each token whose
+    policies are unusable. ``key_of`` returns the key by which ``forget_token`` identifies a token.
+    """
 
     def __init__(
         self,
@@ -77,15 +80,15 @@ class Grants:
         self._report = report
         self._key_of = key_of
         self.tokens: dict[str, _Links] = {}
-        """The tokens whose permissions are kept, by key."""
+        """The tokens whose permissions are cached, by key."""
         self.policies: WeakValueDictionary[str, _Read] = WeakValueDictionary()
-        """The policies whose rules are kept, by ID."""
+        """The parsed policies in the cache, by ID."""
         self._made: OrderedDict[_Links, _Made] = OrderedDict()
         self._size = 0
 
     def permissions(self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role]) -> Permissions | None:
-        """What the token may do. ``policies`` are those of the token and of its roles. Returns None if this would take more than a few
-        milliseconds: await ``prepare`` then."""
+        """Returns the token's permissions. ``policies`` are those of the token and of its roles. Returns None if computing them would take
+        more than a few milliseconds; the caller then awaits ``prepare``."""
         links = self._links(token, policies, roles)
         if (made := self._made.get(links)) is None:
             known = self._known(links)
@@ -98,19 +101,19 @@ class Grants:
     async def prepare(
         self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role], in_thread: Callable[..., Awaitable[Any]]
     ) -> Permissions:
-        """Returns the permissions in any case. ``in_thread`` is ``asyncio.to_thread``."""
+        """Computes the permissions in a thread, however long it takes, and returns them. ``in_thread`` is ``asyncio.to_thread``."""
         links = self._links(token, policies, roles)
         return self._keep(token, links, await in_thread(self._make, links, self._known(links)))
 
     def forget_token(self, key: str) -> None:
-        """Drops what is kept only for this token."""
+        """Removes the token from the cache, and its permissions if no other token has them."""
         if (links := self.tokens.pop(key, None)) is not None:
             self._made[links].users.remove(key)
             if not self._made[links].users:
                 self._drop(links)
 
     def forget_policy(self, policy_id: str) -> None:
-        """Drops all that was made of this policy."""
+        """Removes all cached permissions that depend on this policy."""
         for links in [each for each in self._made for policy in each.policies if policy.id == policy_id]:
             self._drop(links)
 
@@ -128,13 +131,13 @@ class Grants:
         return {policy.id: read for policy in links.policies if (read := self.policies.get(policy.id)) and read.policy == policy}
 
     def _make(self, links: _Links, known: dict[str, _Read]) -> _Made:
-        """Reads what is not known yet, and merges it. Runs in any thread, so it changes nothing."""
+        """Parses the policies that are not cached yet, and merges all of them. May run in any thread, so it modifies no state."""
         read: list[_Read] = []
         try:
             for policy in links.policies:
                 read.append(known.get(policy.id) or _read(policy))
                 if _count(read) > MAX_RULES:
-                    break  # Permissions refuses them, so the others need not be read
+                    break  # Permissions refuses them, so the others need not be parsed
             merged = [Policy(each.policy.name, each.rules) for each in read]
             merged += [service_identity(identity.service, identity.datacenters) for identity in links.services]
             merged += [node_identity(identity.node, identity.datacenter) for identity in links.nodes]

@@ -48,7 +48,7 @@ key_prefix "" { policy = "read" }
 
 
 def render(template: str, name: str = "") -> str:
-    """Returns the text of a templated policy for this name. Every name is possible, also those with quotes."""
+    """Returns the text of a templated policy for this name. Any name is allowed, even one with quotes."""
     text = TEMPLATES.get(template)
     if text is None:
         raise BadRequest(f"no templated policy is called {json.dumps(template)}: there are {', '.join(TEMPLATES)}", field="TemplateName")
@@ -63,10 +63,10 @@ def templated_policy(template: str, name: str = "", datacenters: Sequence[str] =
 
 
 def service_identity(name: str, datacenters: Sequence[str] = ()) -> Policy:
-    """Lets a service register itself and its sidecar proxy, and find others."""
+    """Returns the policy that lets a service register itself and its sidecar proxy, and discover other services."""
     return templated_policy(SERVICE, name, datacenters)
 
 
 def node_identity(name: str, datacenter: str) -> Policy:
-    """Lets an agent register its node. An identity is valid only in the datacenter of the node."""
+    """Returns the policy that lets an agent register its node. It is valid only in the node's datacenter."""
     return templated_policy(NODE, name, (datacenter,))

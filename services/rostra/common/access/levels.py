@@ -8,7 +8,8 @@ from typing import Final
 
 
 class Level(enum.IntEnum):
-    """Each level contains the lower ones. ``LIST`` exists only for keys: to read all keys below a prefix at once."""
+    """An access level, which includes the lower ones. ``LIST`` exists only for keys, and allows reading all keys below a prefix in one
+    request."""
 
     DENY = 0
     READ = 1
@@ -22,7 +23,7 @@ class Level(enum.IntEnum):
 
 
 class Resource(enum.StrEnum):
-    """A kind of thing that is guarded. The value is Consul's word for it."""
+    """A kind of resource that ACLs protect. The value is Consul's name for it."""
 
     ACL = "acl"
     AGENT = "agent"

@@ -1,4 +1,5 @@
-"""Access control in the configuration of a process, which the processes of a cluster compare."""
+"""The access control mode (off, report-only or on) that a process is configured with. The processes of a cluster compare their modes to
+detect a mismatch."""
 
 from __future__ import annotations
 
@@ -11,7 +12,8 @@ NODE_TAG: Final = "acls"
 
 
 class AccessMode(enum.Enum):
-    """Only ``OFF`` and ``ON`` contradict each other. ``UNKNOWN`` is the mode of an older version. The values are those of the contract."""
+    """The mode of a process. Only ``OFF`` and ``ON`` conflict with each other. ``UNKNOWN`` is the mode of an older version. The values
+    match the protobuf enum."""
 
     UNKNOWN = 0
     OFF = 1
@@ -24,7 +26,7 @@ class AccessMode(enum.Enum):
 
     @classmethod
     def _missing_(cls, value: object) -> AccessMode:
-        """A mode of a newer version grants nothing."""
+        """Treats an unknown mode from a newer version as ``ON``, so that it grants nothing."""
         return cls.ON
 
     @property
@@ -39,5 +41,5 @@ def enforces(tags: Mapping[str, str]) -> bool:
 
 
 def disagreement(off: str, on: str) -> str:
-    """The text for logs and errors. The arguments describe two processes: ``catalog of node a``."""
+    """Returns the text about a mismatch, for logs and errors. Each argument describes a process, such as ``catalog of node a``."""
     return f"the {off} lacks the acl block, but the {on} enforces access control"

@@ -1,4 +1,4 @@
-"""Operations on the whole cluster that an agent does through gossip, and the right that each one needs."""
+"""The cluster-wide operations that an agent performs through gossip, and the permission that each one needs."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from rostra.common.access.levels import Level, Resource
 
 
 class GossipOperation(enum.Enum):
-    """The values are those of the contract."""
+    """A keyring operation or a forced leave. The values match the protobuf enum."""
 
     LIST_KEYS = 1
     INSTALL_KEY = 2

@@ -1,10 +1,11 @@
-"""Decides what the policies of a token allow together.
+"""Merges the policies of a token, and decides what they allow.
 
 1. The rules of all policies that are valid in this datacenter count.
 2. A rule for the exact name decides. If there is none, the rule with the longest matching prefix does. Prefixes are plain text, not paths.
-3. If several rules have the same name and form, deny beats write, write beats list, and list beats read.
+3. If several rules have the same name and form (exact or prefix), deny beats write, write beats list, and list beats read.
 4. If no rule matches, the default policy decides. It never grants access to ``acl``.
-5. The catalog finds nodes, services and queries in any letter case. So to write one, the rules must also allow it when case is ignored.
+5. The catalog matches nodes, services and queries case-insensitively. To write one, the rules must therefore also allow it when case is
+   ignored.
 
 Rules for services also decide about intentions, by their destination. If no rule with the name sets ``intentions``, the level of the
 service counts, but grants at most read.
@@ -25,7 +26,7 @@ from rostra.common.access.scope import Decision, Scope
 from rostra.errors import BadRequest
 
 MAX_RULES: Final = 16_384
-"""Most rules of all policies of a token together."""
+"""The maximum number of rules in all policies of a token together."""
 _STRONGEST_FIRST: Final = (Level.DENY, Level.WRITE, Level.LIST, Level.READ)
 _IN_CATALOG: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.QUERY, Resource.SERVICE, Resource.SESSION)
 _CASELESS: Final = (Resource.NODE, Resource.QUERY, Resource.SERVICE, Resource.SESSION)
@@ -33,7 +34,7 @@ _WRITE: Final = Level.WRITE
 
 
 class Policy(Struct, frozen=True):
-    """Rules under the name that explanations use. If ``datacenters`` is empty, the policy is valid in all."""
+    """A list of rules, with the name by which explanations refer to it. If ``datacenters`` is empty, the policy is valid in all."""
 
     name: str
     rules: Sequence[Rule]
@@ -41,7 +42,7 @@ class Policy(Struct, frozen=True):
 
 
 class Permissions:
-    """What a token may do in one datacenter. Immutable. ``writes_catalog``: it may write everything in the catalog."""
+    """The immutable permissions of a token in one datacenter. ``writes_catalog`` is true if it may write everything in the catalog."""
 
     __slots__ = ("_caseless", "_listable_set", "_scopes", "_visible_sets", "writes_catalog")
 
@@ -60,7 +61,7 @@ class Permissions:
                 same.append(Decision(rule.level, policy.name, rule))
         merged = {resource: {key: _strongest(same) for key, same in named.items()} for resource, named in rules.items()}
         merged[Resource.INTENTION] = {key: _about_intentions(same) for key, same in rules[Resource.SERVICE].items()}
-        for newer in (Resource.MESH, Resource.PEERING):  # policies that do not have them yet grant them with "operator"
+        for newer in (Resource.MESH, Resource.PEERING):  # a policy without rules for these newer resources grants them with "operator"
             merged[newer] = merged[newer] or merged[Resource.OPERATOR]
         merged[Resource.INTENTION]["*", False] = _about_all_intentions(Scope(merged[Resource.INTENTION], Decision(default)))
         self._scopes = {
@@ -71,7 +72,7 @@ class Permissions:
             for resource in _CASELESS
             if any(name and decision.level < _WRITE for (name, _), decision in merged[resource].items())
         }
-        """The decisions about folded names, for the resources with a rule that another spelling could evade."""
+        """The decisions for case-folded names, for each resource that has a rule which a different letter case could evade."""
         self.writes_catalog = all(self._scopes[resource].allows_all("", Level.WRITE) for resource in _IN_CATALOG)
 
     def __getitem__(self, resource: Resource) -> Scope:
@@ -85,7 +86,7 @@ class Permissions:
         return self._scopes[resource].allows(name, level)
 
     def decide_write(self, resource: Resource, name: str) -> Decision:
-        """Explains whether this name may be written. A rule for another spelling can forbid that, but grants nothing."""
+        """Returns the decision on writing this name. A rule that differs only in letter case can forbid the write, but grants nothing."""
         decision = self._scopes[resource].decide(name)
         if (caseless := self._caseless.get(resource)) is not None:
             other = caseless.decide(name.casefold())
@@ -94,25 +95,25 @@ class Permissions:
         return decision
 
     def denial_below(self, resource: Resource, prefix: str) -> Rule | None:
-        """Returns a deny rule whose name begins with ``prefix`` in any letter case, if there is one."""
+        """Returns a deny rule whose name starts with ``prefix`` in any letter case, if there is one."""
         caseless, prefix = self._caseless.get(resource), prefix.casefold()
         rules = () if caseless is None else caseless.rules_below(prefix)
         return next((rule for rule in rules if rule.level is Level.DENY and rule.name.casefold().startswith(prefix)), None)
 
     def digest(self) -> str:
-        """Names everything that is granted. Two digests are equal if and only if the permissions decide every question alike, whatever
-        their rules are, apart from other spellings of a name. Computed at each call, so keep it."""
+        """Returns a hash of everything that is granted. Two digests are equal if and only if the permissions decide every check alike,
+        whatever their rules are, apart from the letter case of names. It is computed on each call, so the caller should cache it."""
         return self._digest(Resource, Level.WRITE)
 
     def visible_set(self, *resources: Resource) -> str:
-        """Names what may be read of these resources, as ``digest`` does. Tokens that differ only in what they may write have the same."""
+        """Returns a hash of what may be read of these resources. Tokens that differ only in what they may write have the same hash."""
         known = self._visible_sets.get(resources)
         if known is None:
             known = self._visible_sets[resources] = self._digest(resources, Level.READ)
         return known
 
     def listable_set(self) -> str:
-        """Names which keys may be listed. Empty if these are all keys that may be read."""
+        """Returns a hash of which keys may be listed, or an empty string if every readable key may be listed."""
         if self._listable_set is None:
             levels = (level for _, level in self._scopes[Resource.KEY].summary(Level.LIST))
             self._listable_set = self._digest((Resource.KEY,), Level.LIST) if Level.READ in levels else ""
@@ -120,17 +121,18 @@ class Permissions:
 
     def _digest(self, resources: Iterable[Resource], highest: Level) -> str:
         summaries = [(resource.value, self._scopes[resource].summary(highest)) for resource in sorted(set(resources))]
-        # ascii() has a spelling for every text, also for one without an encoding, and it is the same in all versions of Python.
+        # ascii() can represent every string, even one that cannot be encoded, and gives the same result in all versions of Python.
         return hashlib.blake2b(ascii(summaries).encode(), digest_size=16).hexdigest()
 
 
 def _strongest(same: Iterable[Decision]) -> Decision:
-    """Decides between rules with the same name and form."""
+    """Returns the decision that wins among rules with the same name and form."""
     return min(same, key=lambda decision: _STRONGEST_FIRST.index(decision.level))
 
 
 def _without_case(rules: Mapping[tuple[str, bool], Decision]) -> Scope:
-    """Decides about folded names; a name without a rule is allowed. Unlike ``lower``, ``casefold`` maps a prefix to a prefix."""
+    """Returns the scope for case-folded names, in which a name without a rule is allowed. Unlike ``lower``, ``casefold`` maps a prefix to a
+    prefix."""
     folded: dict[tuple[str, bool], list[Decision]] = {}
     for (name, is_prefix), decision in rules.items():
         folded.setdefault((name.casefold(), is_prefix), []).append(decision)
@@ -138,8 +140,8 @@ def _without_case(rules: Mapping[tuple[str, bool], Decision]) -> Scope:
 
 
 def _about_intentions(same: Sequence[Decision]) -> Decision:
-    """Decides about intentions by the rules for a service. A rule that sets them beats those that do not, even if these deny the
-    service."""
+    """Derives the decision on intentions from the rules for a service. A rule that sets ``intentions`` beats those that do not, even if
+    they deny the service."""
     explicit = [replace(one, level=one.rule.intentions) for one in same if one.rule is not None and one.rule.intentions is not None]
     if explicit:
         return _strongest(explicit)

@@ -1,4 +1,4 @@
-"""Questions about permissions, and their verdicts, as protobuf messages and back."""
+"""Converts authorization checks and their decisions to and from protobuf messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Questions about the permissions of a token, for explanations and for other programs."""
+"""Authorization checks: queries of whether a token has a certain permission, and which rule decides that. They serve explanations for
+operators, and external applications that delegate authorization to rostra."""
 
 from __future__ import annotations
 
@@ -11,11 +12,11 @@ from rostra.common.access.permissions import Permissions
 from rostra.errors import BadRequest
 
 MAX_QUESTIONS: Final = 64
-"""Most questions in a request."""
+"""The maximum number of checks in one request."""
 
 
 class Verdict(Struct, frozen=True):
-    """The response to a question: the level that is granted, and the rule that decides. Without a policy, it is the default policy."""
+    """The result of a check: the level that is granted, and the rule that decides. An empty ``policy`` means the default policy."""
 
     allowed: bool
     granted: Level
@@ -25,7 +26,8 @@ class Verdict(Struct, frozen=True):
 
 
 class Question(Struct, frozen=True):
-    """Is ``level`` granted on this name, with ``is_prefix`` on every name that begins with it, or with ``is_any`` on one of those?"""
+    """A check of whether ``level`` is granted on ``name``. With ``is_prefix``, it must be granted on every name that starts with ``name``;
+    with ``is_any``, on at least one of those."""
 
     resource: Resource
     level: Level
@@ -34,7 +36,7 @@ class Question(Struct, frozen=True):
     is_any: bool = False
 
     def ask(self, permissions: Permissions) -> Verdict:
-        """For a prefix, the verdict has the lowest level of all names."""
+        """Returns the decision for these permissions. For a prefix, it has the lowest level among all matching names."""
         scope = permissions[self.resource]
         decision = (scope.highest if self.is_any else scope.lowest if self.is_prefix else scope.decide)(self.name)
         if self.level is decision.level is Level.WRITE and not (self.is_any or self.is_prefix):
@@ -44,13 +46,13 @@ class Question(Struct, frozen=True):
 
 
 def parse_question(resource: str, access: str, name: str = "", *, is_prefix: bool = False, is_any: bool = False) -> Question:
-    """The question in words, as ``/v1/internal/acl/authorize`` has them. Raises ``BadRequest`` with Consul's texts."""
+    """Parses a check in the form that ``/v1/internal/acl/authorize`` accepts. Raises ``BadRequest`` with Consul's texts."""
     try:
         kind = Resource(resource)
     except ValueError:
         raise BadRequest(f'Invalid ACL resource requested: "{resource}"', field="Resource") from None
     word = access.lower()
-    if kind is Resource.KEY and word in ("write-prefix", "write-any"):  # only rostra has the second
+    if kind is Resource.KEY and word in ("write-prefix", "write-any"):  # Consul has no "write-any"
         return Question(kind, Level.WRITE, name, is_prefix=word == "write-prefix", is_any=word == "write-any")
     for level in kind.levels[1:]:
         if word == level.word:
@@ -59,6 +61,6 @@ def parse_question(resource: str, access: str, name: str = "", *, is_prefix: boo
 
 
 def check_number(questions: int) -> None:
-    """Refuses too many questions."""
+    """Raises ``BadRequest`` if a request has too many checks."""
     if questions > MAX_QUESTIONS:
         raise BadRequest(f"Refusing to process more than {MAX_QUESTIONS} authorizations at once")

@@ -9,15 +9,15 @@ T = TypeVar("T")
 
 
 def divide(rules: Mapping[tuple[str, bool], T], default: T) -> tuple[tuple[str, ...], tuple[T, ...]]:
-    """Divides all names, in the order of their characters, into ranges with the same value. The first result has the first name of each
-    range, the second one the values. ``rules`` has the value by name and ``is_prefix``. An exact rule beats all prefixes, and a longer
-    prefix a shorter one.
+    """Divides the lexicographic order of all names into ranges with the same value. Returns the first name of each range, and the values.
 
-    Names with the same prefix are neighbours, so the ranges of two prefixes are nested or apart. One pass over the sorted rules suffices.
-    There are at most two ranges for each rule, and one more.
+    ``rules`` maps a name and ``is_prefix`` to a value. An exact rule beats all prefixes, and a longer prefix beats a shorter one.
+
+    Names with the same prefix are adjacent, so the ranges of two prefixes are nested or disjoint, and one pass over the sorted rules
+    suffices. There are at most two ranges for each rule, and one more.
     """
     starts, values = [""], [default]
-    outer = [("", default)]  # the prefixes of the present name, the longest last
+    outer = [("", default)]  # the prefixes of the current name, the longest last
 
     def begin(start: str, value: T) -> None:
         if starts[-1] == start:
@@ -45,6 +45,6 @@ def divide(rules: Mapping[tuple[str, bool], T], default: T) -> tuple[tuple[str, 
 
 
 def end_of(prefix: str) -> str | None:
-    """Returns the first text after all texts that begin with ``prefix``. None: there is none."""
+    """Returns the smallest string that sorts after all strings that start with ``prefix``, or None if there is none."""
     body = prefix.rstrip("\U0010ffff")
     return body[:-1] + chr(ord(body[-1]) + 1) if body else None

@@ -1,6 +1,6 @@
-"""Reads the text of a policy, in HCL version 1 or JSON.
+"""Parses the text of an ACL policy, in HCL version 1 or JSON.
 
-The beginnings of the error texts are Consul's, because clients compare them: ``Failed to parse ACL rules: At LINE:COLUMN:`` and
+The error texts start like Consul's, because clients compare them: ``Failed to parse ACL rules: At LINE:COLUMN:`` and
 ``Invalid FORM policy:``. There are differences from Consul:
 
 - A misspelt resource or field is refused. In Consul it silently grants nothing.
@@ -24,13 +24,13 @@ from rostra.common.text.document import NO_COMMENTS, Node, SyntaxProblem, Table,
 from rostra.errors import BadRequest
 
 MAX_LENGTH: Final = 1 << 17
-"""Most characters of a policy."""
+"""The maximum length of a policy, in characters."""
 MAX_RULES: Final = 4096
-"""Most rules of a policy."""
+"""The maximum number of rules in a policy."""
 MAX_WARNINGS: Final = 20
 
 _FORMS: Final = {f"{resource}{ending}": (resource, bool(ending)) for resource in NAMED for ending in ("", "_prefix")}
-"""The words that begin a rule for names, with their resource and ``is_prefix``."""
+"""The keywords that start a rule for a name or prefix, each with its resource and ``is_prefix``."""
 _WORDS: Final = sorted({*_FORMS, *WHOLE})
 _FIELDS: Final = ["policy", "intentions"]
 _SHOWN_MAX: Final = 128
@@ -38,14 +38,15 @@ _LOOSE_JSON: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?P<comma>,(?=\s*+(?:[}\]]
 
 
 class Rule(Struct, frozen=True):
-    """Grants ``level`` on one name, or on all names that begin with ``name``. A rule for a whole resource has the empty prefix."""
+    """A rule that grants ``level`` on one name, or on all names that start with ``name``. A rule for a resource without names has the empty
+    prefix."""
 
     resource: Resource
     name: str
     is_prefix: bool
     level: Level
     intentions: Level | None = None
-    """The level for intentions whose destination is the service. None: not set. Only rules for services have it."""
+    """The level for intentions whose destination is the service, or None if it is not set. Only rules for services have it."""
     line: int = 0
 
     def __str__(self) -> str:
@@ -57,19 +58,19 @@ class Rule(Struct, frozen=True):
 
 
 class Rules(Struct, frozen=True):
-    """The content of a policy. Each warning is a line that names its place; the policy is valid nevertheless."""
+    """A parsed policy. Each warning names a line and a column; the policy is valid nevertheless."""
 
     rules: tuple[Rule, ...]
     warnings: tuple[str, ...] = ()
 
 
 def read_rules(text: str) -> Rules:
-    """Reads a policy. Raises ``BadRequest`` if it is invalid. The longest texts take up to 0.5 s: read them in a thread."""
+    """Parses a policy. Raises ``BadRequest`` if it is invalid. The longest texts take up to 0.5 s, so parse them in a thread."""
     if len(text) > MAX_LENGTH:
         raise BadRequest(f"Failed to parse ACL rules: the text is longer than {MAX_LENGTH} characters", field="Rules")
     try:
-        # Not ``read_hcl``: a server of an earlier version could not read JSON with comments, and would take all permissions from its
-        # tokens.
+        # ``read_hcl`` is not used, because it accepts JSON with comments. A server of an earlier version could not parse such a policy, and
+        # would remove all permissions from its tokens.
         table = read_json(_strict_json(text), about_comments=NO_COMMENTS) if text.lstrip().startswith("{") else read_blocks(text)
     except SyntaxProblem as problem:
         raise BadRequest(
@@ -79,8 +80,8 @@ def read_rules(text: str) -> Rules:
 
 
 def _strict_json(text: str) -> str:
-    """Makes valid JSON of what Consul accepts: the last brackets may be missing, and a comma may follow the last item. All positions stay
-    the same."""
+    """Converts the lenient JSON that Consul accepts to valid JSON: the last brackets may be missing, and a comma may follow the last item.
+    All positions stay the same."""
     missing: list[str] = []
 
     def repair(found: re.Match[str]) -> str:
@@ -148,10 +149,11 @@ class _Reader:
         self._rules.append(Rule(resource, name, is_prefix, level, intentions, place.line))
 
     def _take_unknown(self, node: Node, written: str, known: list[str], kind: str, effect: str) -> None:
-        """Refuses a word that resembles a known one, and warns of others. Past the last warning, it saves the time to compare."""
+        """Rejects a word that resembles a known one, and warns about any other. Once the warning limit is reached, it skips the slow
+        comparison."""
         if len(self._warnings) >= MAX_WARNINGS:
             return
-        import difflib  # only a mistake pays for it
+        import difflib  # imported only if the policy has a mistake
 
         word = written.lower()[:32]
         if word not in known and (likely := difflib.get_close_matches(word, known, n=1, cutoff=0.8)):
@@ -175,7 +177,7 @@ def _tables(node: Node, expected: str) -> Iterator[Table]:
 
 
 def _level(node: Node, resource: Resource, subject: str) -> Level:
-    """Reads a level, in any case."""
+    """Parses an access level, ignoring letter case."""
     if isinstance(node.value, Table | list | bool):
         _fail_to_parse(node, f'expected a text such as "read" as {subject}')
     for level in resource.levels:
@@ -194,10 +196,10 @@ def _fail_to_parse(node: Node, reason: str) -> NoReturn:
 
 
 def _quoted(text: str) -> str:
-    """Returns a text of the user on one line, shortened if it is long."""
+    """Quotes user input for an error message, on one line, and shortens it if it is long."""
     return _printable(json.dumps(text if len(text) <= _SHOWN_MAX else text[:_SHOWN_MAX] + "...", ensure_ascii=False))
 
 
 def _printable(text: str) -> str:
-    """Escapes the halves of surrogate pairs, which an escape in a policy can make, and which no message can carry."""
+    """Escapes lone surrogates. An escape sequence in a policy can produce them, and they cannot be encoded in a message."""
     return text.encode(errors="backslashreplace").decode()

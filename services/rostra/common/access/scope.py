@@ -1,4 +1,4 @@
-"""The decisions about all names of one resource."""
+"""``Scope``: a lookup table with the ACL decision for every name of one resource, such as every key or every service."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ class Decision(Struct, frozen=True):
 
 
 class Scope:
-    """Immutable. Each question is one binary search."""
+    """An immutable table of sorted name ranges, each with its decision. A lookup is one binary search."""
 
     __slots__ = ("_decisions", "_levels", "_starts")
 
     def __init__(self, rules: Mapping[tuple[str, bool], Decision], default: Decision) -> None:
-        """``rules`` has the decision by name and ``is_prefix``."""
+        """``rules`` maps a name and ``is_prefix`` to the decision. ``default`` applies to names that match no rule."""
         self._starts, self._decisions = divide(rules, default)
         self._levels = bytes(decision.level for decision in self._decisions)
 
@@ -41,23 +41,23 @@ class Scope:
         return self._levels[bisect_right(self._starts, name) - 1] >= level
 
     def allows_all(self, prefix: str, level: Level) -> bool:
-        """Whether ``level`` is granted on every name that begins with ``prefix``, also on names that do not exist yet."""
+        """Whether ``level`` is granted on every name that starts with ``prefix``, including names that do not exist yet."""
         return min(self._levels[self._below(prefix)]) >= level
 
     def decide(self, name: str) -> Decision:
-        """Explains what is granted on this name."""
+        """Returns the decision for this name."""
         return self._decisions[bisect_right(self._starts, name) - 1]
 
     def lowest(self, prefix: str) -> Decision:
-        """Explains what is granted on every name that begins with ``prefix``."""
+        """Returns the decision with the lowest level among all names that start with ``prefix``."""
         return min(self._decisions[self._below(prefix)], key=attrgetter("level"))
 
     def highest(self, prefix: str = "") -> Decision:
-        """Explains what is granted on at least one name that begins with ``prefix``."""
+        """Returns the decision with the highest level among all names that start with ``prefix``."""
         return max(self._decisions[self._below(prefix)], key=attrgetter("level"))
 
     def rules_below(self, prefix: str) -> list[Rule]:
-        """Returns the rules that decide about a name that begins with ``prefix``."""
+        """Returns the rules that apply to some name that starts with ``prefix``."""
         return [decision.rule for decision in self._decisions[self._below(prefix)] if decision.rule is not None]
 
     def summary(self, highest: Level) -> tuple[tuple[str, int], ...]:
@@ -68,6 +68,6 @@ class Scope:
         return tuple((self._starts[index], int(levels[index])) for index in changes)
 
     def _below(self, prefix: str) -> slice:
-        """Returns the ranges that have names with this prefix."""
+        """Returns the ranges that contain names with this prefix."""
         end = end_of(prefix)
         return slice(bisect_right(self._starts, prefix) - 1, None if end is None else bisect_left(self._starts, end))

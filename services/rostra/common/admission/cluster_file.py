@@ -1,4 +1,4 @@
-"""``cluster.json``: the secrets with which the servers of a new cluster start. Pure."""
+"""The format of ``cluster.json``, which ``rostra init`` writes: the secrets with which the servers of a new cluster start. No I/O."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MAX_BYTES: Final = 1 << 16
 
 
 class FirstTokens(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
-    """The secrets of the tokens that the first leader creates. Empty: there is no such token."""
+    """The secrets of the tokens that the first leader creates. An empty string means that the token is not created."""
 
     management: str = ""
     server_invitation: str = ""
@@ -29,7 +29,8 @@ class FirstTokens(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=Tr
 
 
 class ClusterFile(msgspec.Struct, frozen=True, rename="pascal"):
-    """``servers`` has admission ports, and may be empty."""
+    """The content of ``cluster.json``. ``servers`` lists the addresses of the servers' admission ports, and may be empty. ``heritage``
+    holds the cluster secrets: the CA with its key, and the gossip keys."""
 
     datacenter: str
     servers: tuple[str, ...]
@@ -37,7 +38,7 @@ class ClusterFile(msgspec.Struct, frozen=True, rename="pascal"):
     tokens: FirstTokens
 
     def invite(self, *, for_servers: bool) -> Invite:
-        """An invitation without end."""
+        """Returns the invitation for servers or for clients. It never expires."""
         secret = self.tokens.server_invitation if for_servers else self.tokens.client_invitation
         return Invite(self.servers, fingerprint_of(self.heritage.authority), secret, for_servers, 0, self.datacenter, self.heritage.domain)
 
@@ -48,7 +49,7 @@ class ClusterFile(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 def read_cluster_file(data: bytes) -> ClusterFile:
-    """Raises ``BadRequest``, which repeats nothing of the file."""
+    """Parses ``cluster.json``. Raises ``BadRequest``, whose message quotes nothing from the file."""
     incomplete = BadRequest("this is neither a backup nor a complete cluster.json of rostra init: copy it again", field="init_from")
     try:
         fields = json.loads(decode(data))
@@ -64,5 +65,6 @@ def read_cluster_file(data: bytes) -> ClusterFile:
 
 
 def _checksum(fields: dict[str, Any]) -> str:
-    """Covers the values, not their layout. With one wrong character in a secret, a server would start and never find the others."""
+    """Returns a checksum of the values, independent of their layout. Without it, a server with one wrong character in a secret would start
+    and never find the others."""
     return f"{zlib.crc32(json.dumps(fields, sort_keys=True).encode()):08x}"

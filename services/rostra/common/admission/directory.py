@@ -1,4 +1,8 @@
-"""The files that admission keeps in a data directory. Only one process writes them: the one with gossip, if the directory has one."""
+"""The files in a node's data directory that result from its admission to a secure cluster: its credentials, key and certificate, and the CA
+(called "authority" in names).
+
+Only one process writes them: the one that runs the gossip role, if any process with this data directory does.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +18,11 @@ from rostra.errors import RostraError
 
 
 class NodeCredentials(msgspec.Struct, frozen=True, kw_only=True):
-    """What an admitted node is. ``fingerprint`` is that of the authority. ``servers`` has the gossip addresses of the other servers.
-    ``is_first``: it has begun the cluster alone. It has ``first_tokens`` if it has started with the secrets of ``cluster.json``."""
+    """The identity of an admitted node, stored in ``node.json``.
+
+    ``fingerprint`` is the fingerprint of the CA that admitted it. ``servers`` has the gossip addresses of the other servers. ``is_first``
+    is true if this node bootstrapped the cluster alone. ``first_tokens`` is set if it started with the secrets from ``cluster.json``.
+    """
 
     node: str
     datacenter: str
@@ -26,25 +33,25 @@ class NodeCredentials(msgspec.Struct, frozen=True, kw_only=True):
     token: str
     servers: tuple[str, ...] = ()
     epoch: int = 0
-    """That of the secrets which all files have; 0: unknown."""
+    """The epoch (generation number) of the cluster secrets that all files here reflect, or 0 if it is unknown."""
     authorities: tuple[bytes, ...] = ()
-    """The fingerprints of the present authority and of former ones. ``fingerprint`` stays that of the admission."""
+    """The fingerprints of the current CA and of former ones. ``fingerprint`` keeps its value from the admission."""
     first_tokens: FirstTokens = FirstTokens()
     cluster_id: str = ""
     """The ID of the log on etcd that this server has taken its secrets from."""
     issuers: tuple[str, ...] = ()
-    """The admission ports of the other servers, which may be on other hosts than their gossip."""
+    """The admission ports of the other servers, which may be on different hosts than their gossip addresses."""
     shares_key: bool = False
-    """The private key is that of ``-node-key-file``."""
+    """Whether the private key comes from ``-node-key-file``."""
     member_of: str = ""
-    """The short ID of the cluster that has last answered a report; empty: unknown."""
+    """The short ID of the cluster that last responded to a report from this node, or empty if it is unknown."""
     backup_index: int = 0
-    """The index of the backup from which this server has begun the cluster."""
+    """The index of the backup from which this server bootstrapped the cluster."""
     backup_time_s: int = 0
-    """When that backup was saved; 0: unknown."""
+    """When that backup was saved, or 0 if it is unknown."""
 
     def knows(self, fingerprint: bytes) -> bool:
-        """Whether this is an authority of the node's cluster."""
+        """Whether the fingerprint belongs to a current or former CA of the node's cluster."""
         return fingerprint in (self.fingerprint, *self.authorities)
 
     def __repr__(self) -> str:
@@ -52,7 +59,7 @@ class NodeCredentials(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AdmissionDirectory:
-    """The paths. The node is admitted as soon as ``credentials`` exists, so that file is written last."""
+    """The paths of the admission files. The node counts as admitted as soon as ``credentials`` exists, so that file is written last."""
 
     def __init__(self, data_dir: str | Path) -> None:
         self.data = Path(data_dir)
@@ -61,31 +68,32 @@ class AdmissionDirectory:
         self.key = self.path / "node-key.pem"
         self.certificate = self.path / "node.pem"
         self.token = self.path / "token"
-        """The secret that the node has chosen for its token, until ``credentials`` has it."""
+        """The secret that the node has chosen for its token. It is kept here until ``credentials`` contains it."""
         self.authority = self.path / "authority.pem"
         self.authority_key = self.path / "authority-key.pem"
-        """Only on servers."""
+        """The CA's private key. Only servers have it."""
         self.secrets = self.path / "secrets.json"
-        """Only on servers: the ``ClusterSecrets``. If it exists, the files of the authority follow from it."""
+        """The ``ClusterSecrets``, only on servers. If this file exists, the CA's files are derived from it."""
         self.client_authorities = self.path / "client-authorities.pem"
-        """Only with ``auto_encrypt``: the authorities of all servers."""
+        """The CA certificates of all servers, only with ``auto_encrypt``."""
         self.admin_env = self.data / "admin.env"
 
     def read_credentials(self) -> NodeCredentials | None:
-        """None if the node is not admitted. Raises ``RostraError`` if that is not known."""
+        """Returns the credentials, or None if the node is not admitted. Raises ``RostraError`` if the file is unreadable or corrupt."""
         try:
             return msgspec.json.decode(self.credentials.read_bytes(), type=NodeCredentials)
         except FileNotFoundError:
             return None
         except OSError as error:
-            if not os.path.isdir(self.path):  # the data directory itself is unusable, which the start reports
+            if not os.path.isdir(self.path):  # the data directory itself is unusable, which is reported at startup
                 return None
             raise RostraError(f"{self.credentials}: {error.strerror}") from None
         except (ValueError, msgspec.DecodeError):
             raise RostraError(f"{self.credentials} is damaged: {self.way_back()}") from None
 
     def way_back(self) -> str:
-        """The advice for a node that can no longer prove who it is. It keeps the node's ID, its registrations and its backups."""
+        """Returns the recovery steps for a node that has lost its credentials. They preserve the node's ID, its registrations and its
+        backups."""
         log = self.data / "consensus"
         if not (log.exists() or self.authority_key.exists()):
             return f"move the directory {self.path} away, and start with a new invitation (rostra invite)"
@@ -99,7 +107,7 @@ class AdmissionDirectory:
         replace_file(self.credentials, msgspec.json.encode(credentials))
 
     def admin_token(self) -> str:
-        """The secret in ``admin.env``; empty without that file, or if its line is cut short."""
+        """Returns the token in ``admin.env``, or an empty string if the file is missing or its line is truncated."""
         try:
             found = re.search(r"^export CONSUL_HTTP_TOKEN=([\w-]+)\n", self.admin_env.read_text(errors="replace"), re.MULTILINE | re.ASCII)
         except OSError:

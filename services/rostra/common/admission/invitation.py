@@ -1,4 +1,5 @@
-"""The text of an invitation: one word that a shell need not quote. Pure."""
+"""Encodes and parses invitations. An invitation lets a node join a secure cluster, or lets another cluster link to it. Its text is a single
+word that needs no shell quoting. No I/O."""
 
 from __future__ import annotations
 
@@ -18,8 +19,11 @@ T = TypeVar("T")
 
 
 class Invite(msgspec.Struct, frozen=True, array_like=True):
-    """``addresses`` are admission ports. ``fingerprint`` is the SHA-256 of the authority's certificate. ``expires_s`` 0: no end.
-    The servers believe only the secret: they have their own record of the other fields."""
+    """An invitation for a node. ``addresses`` are the servers' admission ports. ``fingerprint`` is the SHA-256 of the CA certificate. An
+    ``expires_s`` of 0 means that it never expires.
+
+    The servers trust only the secret, and have their own record of the other fields.
+    """
 
     addresses: tuple[str, ...]
     fingerprint: bytes
@@ -38,7 +42,8 @@ class Invite(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LinkInvite(msgspec.Struct, frozen=True, array_like=True):
-    """An invitation for another cluster. ``name`` is the provider's name for the link; the other fields are as in ``Invite``."""
+    """An invitation for another cluster to link to this one. ``name`` is the inviting cluster's name for the link; the other fields are as
+    in ``Invite``."""
 
     addresses: tuple[str, ...]
     fingerprint: bytes
@@ -61,7 +66,7 @@ class LinkInvite(msgspec.Struct, frozen=True, array_like=True):
 
 
 def read_invitation(text: str) -> Invite:
-    """Raises ``BadRequest``, which does not repeat the text."""
+    """Parses a node invitation. Raises ``BadRequest``, whose message does not quote the text."""
     text = "".join(text.split())
     if text.startswith(LINK_TEXT_PREFIX):
         raise BadRequest("this invitation is for a link, not a node: use it with rostra link add in the other cluster", field="invite")
@@ -71,7 +76,7 @@ def read_invitation(text: str) -> Invite:
 
 
 def read_link_invitation(text: str) -> LinkInvite:
-    """Parses a link invitation. Raises ``BadRequest``, which does not repeat the text."""
+    """Parses a link invitation. Raises ``BadRequest``, whose message does not quote the text."""
     text, advice = "".join(text.split()), "run rostra link invite in the other cluster"
     if text.startswith(PREFIX):
         raise BadRequest(f"this invitation is for a node, not a link: {advice}", field="Invitation")
@@ -96,5 +101,5 @@ def _decode(text: str, kind: type[T], *, field: str) -> T:
 
 
 def _checksum(data: bytes) -> bytes:
-    """Finds mistakes in copying, so that they do not look like a revoked invitation or a false server."""
+    """Returns a checksum that detects copying mistakes, so that they are not mistaken for a revoked invitation or an impostor server."""
     return zlib.crc32(data).to_bytes(4)

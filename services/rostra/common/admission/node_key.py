@@ -1,4 +1,5 @@
-"""The private key that the processes of a server on several hosts share, and what each derives from it (HKDF, RFC 5869)."""
+"""Reads the private key that a server's processes share when they run on several hosts. Each process derives the same token and node ID
+from it (HKDF, RFC 5869)."""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ MAX_BYTES: Final = 65536
 
 
 def read_node_key(path: Path) -> bytes:
-    """Returns the key in PEM, in the same form however the file was saved. Raises ``RostraError``."""
+    """Returns the key as canonical PEM, regardless of how the file was saved. Raises ``RostraError``."""
     try:
         with path.open("rb") as file:
             key = load_private_key(as_utf8(file.read(MAX_BYTES)))
@@ -34,17 +35,17 @@ def read_node_key(path: Path) -> bytes:
 
 
 def token_of(key: bytes, node: str) -> str:
-    """The secret of the node's token."""
+    """Derives the secret of the node's token."""
     return _derived(key, f"rostra token of {node.lower()}")
 
 
 def node_id_of(key: bytes, node: str) -> str:
-    """The ID of the node. It is public, and reveals neither the key nor the token."""
+    """Derives the node's ID. It is public, and reveals neither the key nor the token."""
     return _derived(key, f"rostra node ID of {node.lower()}")
 
 
 def _derived(key: bytes, purpose: str) -> str:
-    """Every later version must derive the same values."""
+    """Derives a UUID from the key for one purpose. Every later version of rostra must derive the same values."""
     private = load_private_key(key)
     assert isinstance(private, ec.EllipticCurvePrivateKey), "read_node_key has checked it"
     secret = private.private_numbers().private_value.to_bytes(32)

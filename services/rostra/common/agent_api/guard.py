@@ -1,8 +1,9 @@
-"""Decides what a request may do with this node, by the permissions of its token. Pure.
+"""Checks the ACL permissions for requests about one node's services and checks. No I/O.
 
-Permissions are for names, so the name behind each ID counts (https://developer.hashicorp.com/consul/api-docs/agent, "ACL Required"). An
-unknown ID has no name and needs no right, as in Consul: a program with a narrow token must learn that its registration is gone. So no
-``await`` may stand between a check here and the use of the ID.
+Requests name IDs, but permissions apply to names, so each ID is resolved to its name
+(https://developer.hashicorp.com/consul/api-docs/agent, "ACL Required"). An unknown ID has no name and needs no permission, as in Consul: an
+application with a narrow token must be able to learn that its registration is gone. There must therefore be no ``await`` between a check
+here and the use of the ID.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from rostra.common.model.topics import node_check_key, node_service_key
 
 
 class NodeState(Protocol):
-    """The services and checks of an agent's node, or of a virtual node."""
+    """The services and checks of an agent's node, or of a virtual node (one without an agent)."""
 
     @property
     def node(self) -> Node: ...
@@ -31,7 +32,7 @@ class NodeState(Protocol):
     def check(self, check_id: str) -> Check | None: ...
 
     def spellings(self, key: str) -> Sequence[str]:
-        """Returns the IDs of the entries that a registration with this key would replace in the catalog."""
+        """Returns the IDs of the entries that a registration with this topic key would replace in the catalog."""
         ...
 
     def listed_services(self, service_id: str, after: str) -> Iterable[Service]:
@@ -44,8 +45,8 @@ class NodeState(Protocol):
 
 
 class Guard:
-    """What ``caller`` may do. None: access control is off, and everything is permitted. The methods without a result raise
-    ``PermissionDenied``."""
+    """The permission checks for one ``caller``. If it is None, access control is off and everything is permitted. Methods that return
+    nothing raise ``PermissionDenied``."""
 
     __slots__ = ("_caller",)
 
@@ -57,12 +58,12 @@ class Guard:
             self._caller.require(resource, level, name)
 
     def use_service(self, state: NodeState, service_id: str, level: Level) -> None:
-        """For reading or changing the service with this ID."""
+        """Requires ``level`` on the service with this ID, if it exists."""
         if self._caller is not None and (service := state.service(service_id)) is not None:
             self._caller.require(Resource.SERVICE, level, service.name)
 
     def use_check(self, state: NodeState, check_id: str, level: Level) -> None:
-        """For reading or changing the check with this ID: a check of the node, or of a service."""
+        """Requires ``level`` on the service or node to which the check with this ID belongs, if the check exists."""
         if self._caller is None or (check := state.check(check_id)) is None:
             return
         if check.service_id:
@@ -71,7 +72,7 @@ class Guard:
             self._caller.require(Resource.NODE, level, state.node.name)
 
     def register_service(self, state: NodeState, service: Service, checks: Sequence[Check]) -> None:
-        """For the service, and for everything that the registration replaces."""
+        """Requires write permission on the service, and on everything that its registration replaces."""
         if self._caller is None:
             return
         self._caller.require(Resource.SERVICE, Level.WRITE, service.name)
@@ -82,7 +83,7 @@ class Guard:
         self._replace(state, checks)
 
     def register_check(self, state: NodeState, check: Check) -> None:
-        """For the check, and for the one that it replaces."""
+        """Requires write permission for the check, and for the one that it replaces."""
         if self._caller is None:
             return
         if check.service_id:
@@ -92,11 +93,11 @@ class Guard:
         self._replace(state, [check])
 
     def may_hide(self, resource: Resource, name: str = "") -> bool:
-        """Whether a list of the entries with this name, or without a name of all, may lack some."""
+        """Whether ACLs may filter a list of the entries with this name. An empty name means all entries."""
         return self._caller is not None and may_hide(self._caller, resource, name)
 
     def may_hide_checks(self, state: NodeState, service: str = "") -> bool:
-        """The same for the entries of this node and its services."""
+        """Whether ACLs may filter a list of the checks of this node and its services."""
         return self.may_hide(Resource.NODE, state.node.name) or self.may_hide(Resource.SERVICE, service)
 
     def sees_service(self, service: Service) -> bool:
@@ -128,4 +129,4 @@ def _service_name(state: NodeState, check: Check) -> str:
 
 
 OPEN: Final = Guard(None)
-"""Access control is off."""
+"""The guard to use when access control is off."""

@@ -1,4 +1,5 @@
-"""Reads the service and check requests of AgentService, and builds its lists."""
+"""Parses the service and check requests of ``AgentService``, and builds its list responses. Agents and virtual nodes (nodes without an
+agent) share this code."""
 
 from __future__ import annotations
 
@@ -63,7 +64,7 @@ async def list_services(state: NodeState, guard: Guard, request: agent_pb2.ListL
         is_listed = name in ("", service.name) and guard.sees_service(service) and (wanted is None or wanted(service))
         return service_to_proto(service) if is_listed else None
 
-    is_selected = request.service_id or name  # then a missing permission is an error
+    is_selected = request.service_id or name  # for a specific service, a missing permission is an error
     response = agent_pb2.ListLocalServicesResponse(may_hide=not is_selected and guard.may_hide(Resource.SERVICE))
     services = state.listed_services(request.service_id, request.after)
     page = Page(paged=request.paged, max_bytes=RAISED_BYTES)

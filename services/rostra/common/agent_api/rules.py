@@ -1,4 +1,5 @@
-"""Validation and default names of checks, as in Consul (https://developer.hashicorp.com/consul/api-docs/agent/check)."""
+"""Validates service and check registrations, and fills in their defaults, as Consul does
+(https://developer.hashicorp.com/consul/api-docs/agent/check)."""
 
 from __future__ import annotations
 
@@ -19,23 +20,24 @@ from rostra.errors import NO_TTL, BadRequest, NotFound, NoTtl
 INTERVAL_MIN_S: Final = 1.0
 """Shorter intervals are raised to this, as in Consul."""
 DEREGISTER_MIN_S: Final = 60.0
-"""Shortest time after which a critical service is deregistered; shorter ones are raised to this."""
+"""The shortest time after which a critical service is deregistered. Shorter values are raised to this."""
 MAX_SYNC_BYTES: Final = 448 * 1024
-"""Most bytes of services and checks in one command. A command may have 512 KiB, and also carries the node with its metadata."""
+"""The maximum size of the services and checks in one catalog command. A command may have 512 KiB, and also carries the node with its
+metadata."""
 SCRIPTS_OFF: Final = "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
 MAINTENANCE: Final = "maintenance"
 MAX_OUTPUT_BYTES: Final = 64 * 1024
-"""Upper limit of a check's output, whatever the settings allow. If the output did not fit into a message, the catalog would never learn
+"""The upper limit of a check's output, regardless of the settings. If the output did not fit into a message, the catalog would never learn
 that the check failed."""
 CHECK_OUTPUT_MAX_SIZE: Final = 4096
 """Default limit of a check's output in bytes, as in Consul."""
 STATED: Final = "stated"
-"""Type of a check that nobody runs: its source states status and output, with each definition."""
+"""The type of a check that is never run: its source supplies the status and output together with the definition."""
 _UNIX_SOCKET: Final = re.compile(r"[/@]|(\w+\+)?unix(-abstract)?:(?!\d+(/|$))", re.IGNORECASE)
 
 
 def accepted_service(node: str, service: Service, checks: Sequence[Check]) -> tuple[Service, list[Check]]:
-    """Returns the service and its checks with their defaults. Raises ``BadRequest``."""
+    """Validates a registration, and returns the service and its checks with their defaults. Raises ``BadRequest``."""
     if not service.name:
         raise BadRequest("Missing service name", field="Name")
     named = [check if check.type == STATED else validated(check) for check in name_checks(service, checks)]
@@ -48,7 +50,7 @@ def accepted_service(node: str, service: Service, checks: Sequence[Check]) -> tu
 
 
 def accepted_check(node: str, check: Check) -> Check:
-    """Returns a separately registered check with its defaults. Raises ``BadRequest``."""
+    """Validates a separately registered check, and returns it with its defaults. Raises ``BadRequest``."""
     check = validated(replace(check, check_id=check.check_id or check.name))
     if not check.name:
         raise BadRequest("Missing check name", field="Name")
@@ -78,7 +80,7 @@ def missing_service(check: Check) -> BadRequest:
 
 
 def ttl_check(check: Check | None, check_id: str) -> Check:
-    """Returns the check that a heartbeat names. Raises ``NotFound`` if it does not exist or has no TTL."""
+    """Returns the check for a TTL update. Raises ``NotFound`` if it does not exist or has no TTL."""
     if check is None:
         raise unknown_check(check_id)
     if not check.definition.ttl_s:
@@ -113,8 +115,8 @@ def name_checks(service: Service, checks: Sequence[Check]) -> list[Check]:
 
 
 def refuse_reserved_ids(checks: Sequence[Check]) -> None:
-    """Raises ``BadRequest`` if a client may not give a check its ID. Stored and configured checks are not refused: a service would look
-    healthy without its check."""
+    """Raises ``BadRequest`` if a client registers a check with a reserved ID. Stored and configured checks are not subject to this, because
+    a service would appear healthy without its check."""
     for check in checks:
         check_id = check.check_id or check.name
         if check_id.lower() == SERF_HEALTH.lower() or has_foreign_id(check):
@@ -195,7 +197,8 @@ def validated(check: Check) -> Check:
 
 
 def refusal_of(definition: CheckDefinition) -> str:
-    """Returns why a runner must not run the check, whatever its address resolves to; empty: it may."""
+    """Returns why a runner (an agent that runs the checks of external nodes) must not run this check, regardless of what its address
+    resolves to. Returns an empty string if it may."""
     kinds = kinds_of(definition)
     if len(kinds) != 1:
         return f"a check has exactly one kind, but this one has {' and '.join(kind.type for kind in kinds)}"

@@ -1,4 +1,4 @@
-"""Logs the deregistration of an unknown ID. HTTP returns 200 for it, so a client that has asked the wrong agent sees no error."""
+"""Logs the deregistration of an unknown ID. HTTP returns 200 for it, so a client that has called the wrong agent sees no error."""
 
 from __future__ import annotations
 

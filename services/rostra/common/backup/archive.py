@@ -1,10 +1,10 @@
-"""The backup file: a gzip-compressed tar archive (RFC 1952, POSIX ustar) with a description of its content and checksums.
+"""Writes and reads the backup file: a gzip-compressed tar archive (RFC 1952, POSIX ustar) with metadata, the state and checksums.
 
 - Consul's format has ``meta.json``, the state in ``state.bin``, and ``SHA256SUMS`` with the digests of both, in any order.
 - rostra's own format has, in this order: ``meta.json``, the state in ``state/000000``, ``state/000001``, … of at most 1 MiB each,
   ``summary.json`` (``Summary``), and ``SHA256SUMS``.
 
-This module is pure: it converts bytes to bytes in small steps. Every problem with a file raises ``BadSnapshot`` with the reason.
+This module does no I/O: it converts bytes to bytes in small steps. Every problem with a file raises ``BadSnapshot`` with the reason.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from rostra.errors import BadRequest
 FORMAT: Final = "rostra-snapshot"
 VERSION: Final = 1
 CONSUL: Final = "Consul"
-"""Stands for the cluster of a file that Consul wrote, which has no ID."""
+"""The placeholder for the cluster ID in a file that Consul wrote, which has none."""
 META: Final = "meta.json"
 STATE: Final = "state/"
 CONSULS_STATE: Final = "state.bin"
 SUMMARY: Final = "summary.json"
 SUMS: Final = "SHA256SUMS"
 MEMBER_BYTES: Final = 1 << 20
-"""Maximum size of one member of the state."""
+"""Maximum size of one tar member of the state."""
 MAX_STATE_BYTES: Final = (8 << 30) - 1
 """Maximum size of the state, which is also the largest member that ustar can describe."""
 MAX_MEMBERS: Final = MAX_STATE_BYTES // MEMBER_BYTES + 4
@@ -47,9 +47,9 @@ SMALL_BYTES: Final = 4 << 20
 GZIP_MAGIC: Final = b"\x1f\x8b"
 SEALED_MAGIC: Final = b"age-encryption.org/"
 ARMOR_BEGIN: Final = b"-----BEGINAGEENCRYPTEDFILE-----"
-"""The first line of a sealed file in ASCII (``age -a``), after ``without_spacing``."""
+"""The first line of an encrypted ("sealed") file in ASCII armor (``age -a``), after ``without_spacing``."""
 HEAD_BYTES: Final = 128
-"""The start of a file that tells what it is."""
+"""The number of bytes at the start of a file that identify its format."""
 
 _BLOCK: Final = tarfile.BLOCKSIZE
 _GZIP: Final = 16 + zlib.MAX_WBITS
@@ -66,10 +66,15 @@ class BadSnapshot(BadRequest):
 
 
 class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
-    """The origin of the backup: ``id`` identifies the snapshot, ``cluster`` the cluster; ``time`` has the format of RFC 3339. A file
-    that Consul wrote has no ``cluster``, ``datacenter``, ``time`` and ``software``. Only a cluster that began with ``-init`` has
-    a ``heritage``. ``ancestors`` are the clusters that this one continues by a restore; before version 0.5, only ``heritage`` has them.
-    ``time`` is that of the last write. ``saved_at`` is that of the save, in seconds since 1970, unless the state may have been stale."""
+    """The content of ``meta.json``: where and when the backup was made.
+
+    ``id`` identifies the snapshot, and ``cluster`` the cluster. ``time`` is the time of the last write, in RFC 3339. ``saved_at`` is the
+    time of the save, in seconds since 1970; it is unset if the state may have been stale. A file that Consul wrote has no ``cluster``,
+    ``datacenter``, ``time`` or ``software``.
+
+    ``heritage`` holds the cluster secrets (CA and gossip keys), which only a cluster that was started with ``-init`` has. ``ancestors`` are
+    the clusters from which this one descends through restores; before version 0.5, only ``heritage`` lists them.
+    """
 
     format: str = FORMAT
     version: int = VERSION
@@ -90,7 +95,8 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
 
     @property
     def saved(self) -> Saved:
-        """The index, and the latest time at which it is known to have been current. Consul's IDs and ours end with milliseconds."""
+        """The index, and the latest time at which it is known to have been current. The fallback is the snapshot ID, which ends with
+        milliseconds in both formats."""
         if self.saved_at is not msgspec.UNSET and 0 < self.saved_at < 10**12:
             return Saved(self.index, self.saved_at)
         found = re.fullmatch(r"[0-9]+-[0-9]+-([0-9]{1,15})", self.id)
@@ -98,14 +104,14 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
 
     @property
     def lineage(self) -> tuple[str, ...]:
-        """The clusters that this one continues, and then this one."""
+        """The IDs of the clusters from which this one descends through restores, followed by its own."""
         in_secrets = self.heritage.ancestors if isinstance(self.heritage, ClusterSecrets) else ()
         named = () if self.ancestors is msgspec.UNSET else self.ancestors
         return (*dict.fromkeys((*in_secrets, *named)), self.cluster or CONSUL)
 
 
 class _ConsulsMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
-    """``meta.json`` in Consul's format. ``size`` is that of the state. Consul ignores the fields after it."""
+    """``meta.json`` in Consul's format. ``size`` is the size of the state. Consul ignores the fields after it."""
 
     version: int = VERSION
     id: str = msgspec.field(name="ID")
@@ -148,7 +154,7 @@ class ArchiveWriter:
         self._sums: dict[str, str] = {}
 
     def own_file(self, state: Iterable[bytes], summary: Callable[[int], Summary]) -> Iterator[bytes]:
-        """The file in rostra's format. ``summary`` is called after the last piece of the state, with its size."""
+        """Yields the file in rostra's format. ``summary`` is called after the last piece of the state, with its size."""
         yield from self._small(META, msgspec.json.encode(self._meta) + b"\n")
         held, size = bytearray(), 0
         for piece in state:
@@ -164,7 +170,7 @@ class ArchiveWriter:
         yield from self._end()
 
     def consuls_file(self, state: Iterable[bytes], size: int) -> Iterator[bytes]:
-        """The file in Consul's format, with a state of ``size`` bytes."""
+        """Yields the file in Consul's format, with a state of ``size`` bytes."""
         meta = _ConsulsMeta(size=size, **{name: getattr(self._meta, name) for name in _SHARED})
         yield from self._small(META, msgspec.json.encode(meta) + b"\n")
         yield from self._member(CONSULS_STATE, state, size)
@@ -194,7 +200,7 @@ class ArchiveWriter:
 
 
 class _Member:
-    """The member that is being read. ``left`` bytes of data and ``padding`` bytes follow."""
+    """The tar member that is being read. ``left`` bytes of data and ``padding`` bytes remain."""
 
     def __init__(self, name: str, size: int) -> None:
         self.name = name
@@ -209,8 +215,10 @@ class _Member:
 
 
 class ArchiveReader:
-    """Reads a backup as a stream. The state from ``feed`` is verified only after ``finish`` has returned.
-    ``is_consuls_format`` is known before the first part of the state."""
+    """Reads a backup as a stream. The state that ``feed`` yields is verified only once ``finish`` has returned.
+
+    ``is_consuls_format`` is known before the first part of the state is yielded.
+    """
 
     def __init__(self) -> None:
         self.meta: Meta | None = None
@@ -244,10 +252,10 @@ class ArchiveReader:
             data = self._inflater.unconsumed_tail or self._inflater.unused_data
             yield from self._parse()
             if self.meta is not None and not (self._member and self._member.is_state):
-                yield b""  # a step
+                yield b""  # lets the caller pause between steps
 
     def finish(self) -> tuple[Meta, int]:
-        """Checks at the end of the file that it is complete and undamaged. Returns its description, and the size of the state."""
+        """Verifies at the end of the file that it is complete and intact. Returns its metadata, and the size of the state."""
         if not self._inflater.eof or self._member is not None or self.meta is None or self._wanted():
             raise BadSnapshot("the snapshot is cut off" if self._head else "the snapshot is empty")
         self._check_sums()
@@ -306,7 +314,7 @@ class ArchiveReader:
         raise BadSnapshot(f"the snapshot is damaged: {place}")
 
     def _wanted(self) -> list[str]:
-        """The members that may come next; none at the end."""
+        """Returns the names of the members that may come next, or an empty list at the end."""
         if self.is_consuls_format:
             return [name for name in (META, CONSULS_STATE, SUMS) if name not in self._sums]
         if self.meta is None:
@@ -337,7 +345,7 @@ class ArchiveReader:
         self._sums[member.name] = member.digest.hexdigest()
 
     def _take_meta(self, data: bytes) -> None:
-        """Checks format and version first, so that a file of another program gives a clear error."""
+        """Parses ``meta.json``. Checks format and version first, so that a file of another program gives a clear error."""
         claims = _decoded(data, _Claims, META)
         if claims.format and (claims.format != FORMAT or self.is_consuls_format):
             raise BadSnapshot(f"the file is a snapshot of another program: its Format is {claims.format[:80]}")
@@ -361,17 +369,17 @@ class ArchiveReader:
 
 
 def is_sealed(head: bytes) -> bool:
-    """Whether a file that begins with these ``HEAD_BYTES`` is sealed."""
+    """Whether a file that starts with these ``HEAD_BYTES`` is encrypted with age."""
     return head.startswith(SEALED_MAGIC) or without_spacing(head[:HEAD_BYTES]).startswith(ARMOR_BEGIN)
 
 
 def without_spacing(text: bytes) -> bytes:
-    """ASCII text without white space, and without what UTF-16 and byte-order marks add."""
+    """Returns ASCII text without white space, and without the bytes that UTF-16 and byte-order marks add."""
     return text.translate(None, b" \t\r\n\0\xff\xfe\xef\xbb\xbf")
 
 
 def description_in(parts: Iterable[bytes]) -> Meta:
-    """Reads a plain file up to its description, with which rostra and Consul begin. The rest is not verified."""
+    """Reads an unencrypted file up to its metadata, which rostra and Consul both write first. The rest is not verified."""
     reader = ArchiveReader()
     for data in parts:
         for _ in reader.feed(data):

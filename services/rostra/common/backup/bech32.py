@@ -1,4 +1,4 @@
-"""Bech32 (BIP 173), in which age writes its keys: a label, ``1``, the data in groups of 5 bits, and a checksum. Pure."""
+"""Bech32 (BIP 173), the encoding of age's keys: a label, ``1``, the data in groups of 5 bits, and a checksum. No I/O."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _CHECK_DIGITS: Final = 6
 
 
 def encode(label: str, data: bytes) -> str:
-    """``label`` and the result are in lower case."""
+    """Returns the Bech32 text of the data. ``label`` and the result are in lower case."""
     count = -(-len(data) * 8 // 5)
     groups = _groups(int.from_bytes(data) << (count * 5 - len(data) * 8), count)
     expanded = [*(ord(each) >> 5 for each in label), 0, *(ord(each) & 31 for each in label)]
@@ -20,7 +20,7 @@ def encode(label: str, data: bytes) -> str:
 
 
 def decode(label: str, text: str, size: int) -> bytes | None:
-    """The ``size`` bytes in the text. None unless the text is exactly their encoding, in either case."""
+    """Returns the ``size`` bytes that the text encodes, or None unless it is exactly their encoding in lower or upper case."""
     number, count = 0, -(-size * 8 // 5)
     for digit in text.lower()[len(label) + 1 :][:count]:
         number = number << 5 | _DIGITS.find(digit) & 31

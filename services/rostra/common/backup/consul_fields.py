@@ -1,10 +1,12 @@
-"""The fields of the records under Consul's names, and their conversion to msgpack values and back. Pure.
+"""Converts rostra's records to and from the msgpack maps in a Consul snapshot. No I/O.
 
-The names are those of Consul's HTTP API. A field without a row in ``NAMES`` is one that only rostra stores. It is written as a further
-field, ``Rostra`` and its name, which Consul ignores and leaves out of its own files. None is in a map that Consul would keep. Only the
-texts of JSON repeat a field of Consul's, and they count only while they mean the same. So no further field can be out of date.
+``NAMES`` maps each field to its name in Consul's HTTP API. A field without an entry there is stored only by rostra. It is written as an
+extra field, named ``Rostra`` plus the field's name, which Consul ignores and omits from its own files.
 
-Consul's msgpack has one type for text and bytes, and anything empty may be nil. Values are read with bytes for both.
+An extra field can never be out of date. None is placed in a map that Consul would preserve. The only ones that duplicate a Consul field
+hold the original text of a JSON value, and are used only while both mean the same.
+
+Consul's msgpack has one type for text and bytes, and anything empty may be nil. Both text and bytes are therefore read as bytes.
 """
 
 from __future__ import annotations
@@ -43,9 +45,9 @@ from rostra.errors import BadRequest
 S = TypeVar("S", bound=msgspec.Struct)
 
 OWN: Final = "Rostra"
-"""The beginning of the name of a field that only rostra stores."""
+"""The name prefix of a field that only rostra stores."""
 SMALL_PROXY_BYTES: Final = 1024
-"""Largest ``Proxy`` whose conversion is cached."""
+"""The size of the largest ``Proxy`` value whose conversion is cached."""
 
 _TIME: Final = struct.Struct(">Bqih")
 """Go's binary form of a time: version, seconds since the year 1, nanoseconds, and the zone in minutes (-1: UTC)."""
@@ -54,13 +56,16 @@ _MAX_NS: Final = (1 << 63) - 1
 
 
 class OddField(ValueError):
-    """A field has a value that does not fit. The text names the field, and never has the value."""
+    """A field has an invalid value. The message names the field, and never contains the value."""
 
 
 class Codec(NamedTuple):
-    """Converts a value to msgpack and back. ``read`` does not get nil. It raises ``TypeError`` or ``ValueError`` for an unfit value.
-    ``is_inexact``: the value is text that does not come back exactly, so it is also written as it is. ``plain``: the type of a value
-    that needs no conversion, or only that from bytes to text. ``from_consul`` reads such a value without a call."""
+    """Converts one field's value to msgpack and back. ``read`` is never called with nil, and raises ``TypeError`` or ``ValueError`` for an
+    invalid value.
+
+    ``is_inexact`` marks text that does not survive the round trip exactly, so that the original text is written too. ``plain`` is the type
+    of a value that needs no conversion, or only that from bytes to text; ``from_consul`` reads such a value without calling ``read``.
+    """
 
     write: Callable[[Any], Any]
     read: Callable[[Any], Any]
@@ -69,7 +74,7 @@ class Codec(NamedTuple):
 
 
 def to_consul(record: msgspec.Struct) -> dict[str, Any]:
-    """The record as a map for msgpack."""
+    """Returns the record as a map for msgpack."""
     fields: dict[str, Any] = {}
     for field in _fields(type(record)):
         value = getattr(record, field.attribute)
@@ -81,7 +86,7 @@ def to_consul(record: msgspec.Struct) -> dict[str, Any]:
 
 
 def from_consul(kind: type[S], fields: Any) -> S:
-    """The record in a map. Unknown fields are skipped, and missing ones have their default. Raises ``OddField``."""
+    """Builds a record from a msgpack map. Unknown fields are skipped, and missing ones get their default. Raises ``OddField``."""
     if type(fields) is not dict:
         raise TypeError(dict)
     defaults, places = _layout(kind)
@@ -100,7 +105,8 @@ def from_consul(kind: type[S], fields: Any) -> S:
 
 
 def text(value: Any) -> str:
-    """Text of a file; empty for anything else. As in Consul's responses, bytes that are no UTF-8 are replaced."""
+    """Decodes bytes from a snapshot, and returns an empty string for any other value. Invalid UTF-8 is replaced, as in Consul's
+    responses."""
     return value.decode(errors="replace") if isinstance(value, bytes) else ""
 
 
@@ -118,7 +124,7 @@ def _read_field(field: _Field, value: Any, fields: dict[bytes, Any]) -> Any:
 
 
 def _as_written(codec: Codec, current: str, written: str) -> str:
-    """``written`` if it means the same as ``current``, else ``current``."""
+    """Returns the original text ``written`` if it means the same as ``current``, and otherwise ``current``."""
     try:
         return written if written and codec.read(msgpack.unpackb(msgpack.packb(codec.write(written)), raw=True)) == current else current
     except (TypeError, ValueError, RecursionError, BadRequest):
@@ -149,7 +155,7 @@ def _write_time(time_ns: int) -> bytes:
 
 
 def _read_time(value: Any) -> int:
-    """A time that is set never becomes 0, which would make a token valid for ever."""
+    """Converts Go's time to Unix nanoseconds. A time that is set never becomes 0, which would make a token valid forever."""
     if isinstance(value, msgpack.Timestamp):
         seconds, nanoseconds = value.seconds + _YEAR_1970_S, value.nanoseconds
     else:
@@ -158,7 +164,7 @@ def _read_time(value: Any) -> int:
 
 
 def _to_plain(value: Any, depth: int = MAX_DEPTH) -> Any:
-    """A value of JSON for msgpack, which has no integers beyond 64 bits and limits the depth."""
+    """Converts a JSON value for msgpack, which has no integers beyond 64 bits and limits the nesting depth."""
     if isinstance(value, dict):
         return {key: _to_plain(each, depth - 1) for key, each in value.items()} if depth else None
     if isinstance(value, list):
@@ -167,7 +173,7 @@ def _to_plain(value: Any, depth: int = MAX_DEPTH) -> Any:
 
 
 def _from_plain(value: Any) -> Any:
-    """A value of msgpack for JSON. Consul stores each number of JSON as a float."""
+    """Converts a msgpack value to JSON. Consul stores every JSON number as a float."""
     if isinstance(value, dict):
         return {text(key): _from_plain(each) for key, each in value.items()}
     if isinstance(value, list):
@@ -178,7 +184,8 @@ def _from_plain(value: Any) -> Any:
 
 
 def _read_proxy(value: Any) -> str:
-    """Each service has the field, and nearly all have the same empty one."""
+    """Converts a ``Proxy`` value to its JSON text. Small values are cached, because every service has this field and nearly all have the
+    same empty one."""
     if value == {}:
         return ""
     data = msgpack.packb(value)
@@ -191,7 +198,7 @@ def _small_proxy(data: bytes) -> str:
 
 
 def _inside(name: str, kind: type = str) -> Codec:
-    """A value that Consul has as a field of a map."""
+    """Returns the codec for a value that Consul stores as the field ``name`` of a nested map."""
 
     def read(fields: Any) -> Any:
         value = _exactly(dict)(fields).get(name.encode())
@@ -220,9 +227,10 @@ JSON: Final = Codec(
     lambda value: msgspec.json.encode(_from_plain(_exactly(dict)(value)), order="sorted").decode(),
     is_inexact=True,
 )
-"""The text of a JSON object, which Consul has as a map."""
+"""The codec for the text of a JSON object, which Consul stores as a map."""
 PROXY: Final = Codec(lambda json: documented_fields(JSON.write(json) or {}), _read_proxy, is_inexact=True)
-"""Consul gets only the documented fields, because another one might have a type there that ends the restore."""
+"""The codec for ``Proxy``. Only the documented fields are written, because another field might have a type that makes Consul abort the
+restore."""
 
 _INDEXES: Final = {"create_index": "CreateIndex", "modify_index": "ModifyIndex"}
 _GRANTS: Final = {
@@ -300,11 +308,11 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
         "cleanup_dead_servers": "CleanupDeadServers", "last_contact_threshold_s": ("LastContactThreshold", SECONDS),
         "max_trailing_logs": "MaxTrailingLogs", "min_quorum": "MinQuorum",
         "server_stabilization_time_s": ("ServerStabilizationTime", SECONDS), **_INDEXES,
-        "redundancy_zone_tag": None, "upgrade_version_tag": None,  # they have no effect, and would raise the level of a restore
+        "redundancy_zone_tag": None, "upgrade_version_tag": None,  # unused, and would raise the command level of a restore
     },
 }  # fmt: skip
-"""By type and field: Consul's name, with a codec if the value has another form there. None: the field is not in the record. A coordinate
-is a record of its own, and a stored link has no name."""
+"""Consul's name for each field, by record type, together with a codec if Consul stores the value in another form. None means that the field
+is not part of Consul's record: a coordinate is a separate record, and a stored link has no name."""
 
 
 class _Field(NamedTuple):
@@ -331,8 +339,8 @@ def _fields(kind: type[msgspec.Struct]) -> tuple[_Field, ...]:
 
 @cache
 def _layout(kind: type[msgspec.Struct]) -> tuple[tuple[Any, ...], tuple[tuple[int, bytes, type | None, Any, _Field], ...]]:
-    """The defaults of all fields. Then, for each field in Consul's record: its place among them, its key, ``Codec.plain``, a value that
-    is read as its default, and the field."""
+    """Returns the defaults of all fields, and a tuple for each field in Consul's record: its position among all fields, its map key,
+    ``Codec.plain``, the encoded value that means its default, and the field itself."""
     fields = _fields(kind)
     places = tuple(
         (place, field.key, field.codec.plain, _written_default(field, field.codec), field)
@@ -349,7 +357,7 @@ def _written_default(field: _Field, codec: Codec) -> Any:
 
 
 def _empty(kind: Any) -> Any:
-    """What nil stands for."""
+    """Returns the empty value of a type, which nil stands for."""
     origin = get_origin(kind) or kind
     return from_consul(kind, {}) if isinstance(origin, type) and issubclass(origin, msgspec.Struct) else origin()
 

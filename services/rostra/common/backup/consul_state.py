@@ -1,7 +1,9 @@
-"""The state in Consul's format: the msgpack map ``{LastIndex}``, then for each record one byte for its type and one msgpack value. Pure.
+"""Writes and reads the state inside a Consul snapshot (``state.bin``). No I/O.
 
-The format is not documented; this is what Consul 1.8.7 writes and reads. A Consul server crashes on a type that it does not know, so only
-its own types are written.
+The state is the msgpack map ``{LastIndex}``, followed by one type byte and one msgpack value for each record. The format is not documented;
+this is what Consul 1.8.7 writes and reads. A Consul server crashes on a type that it does not know, so only Consul's own types are written.
+
+For a record that rostra skips or changes, the reader yields a ``Finding``, which is reported to the operator.
 """
 
 from __future__ import annotations
@@ -33,22 +35,24 @@ from rostra.errors import Conflict
 
 MAX_RECORD_BYTES: Final = 32 << 20
 MAX_VALUES: Final = 1 << 20
-"""Most values in all lists and maps of one record. Each takes up to a hundred times more bytes in memory than in the file."""
+"""The maximum number of values in all lists and maps of one record. Each takes up to a hundred times more bytes in memory than in the
+file."""
 MAP_WEIGHT: Final = 16
 """A map counts as this many values, because its conversion takes as long."""
 BOOTSTRAP: Final = "acl-token-bootstrap"
-"""The index of this name says that the bootstrap of access control is done."""
+"""The name of the index record which says that the ACL system has been bootstrapped."""
 HISTORY: Final = b"RostraHistory"
-"""A link or a key history record is a frame in this further field of the index of the keys, which Consul takes any number of times."""
+"""The extra field that carries a record which Consul has no type for: a cluster link or key history, as a ``StateFrame``. It is added to a
+copy of the ``kvs`` index record, which Consul accepts any number of times."""
 TABLES: Final = (
     "nodes", "services", "checks", "coordinates", "kvs", "tombstones", "sessions", "prepared-queries", "acl-tokens", "acl-policies",
     "acl-roles", "acl-auth-methods", "acl-binding-rules",
 )  # fmt: skip
-"""Consul answers blocking queries with the indexes of these tables, and with one for each service."""
+"""Consul serves blocking queries with the indexes of these tables, and with one for each service."""
 
 
 class Type(enum.IntEnum):
-    """The byte before a record."""
+    """The type byte that precedes a record."""
 
     REGISTRATION = 0
     KEY = KEY_TYPE
@@ -84,7 +88,7 @@ _SCOPES: Final = frozenset({b"PeerName", b"Namespace", b"Partition"})
 
 
 def write_state(records: Iterable[Record], index: int, datacenter: str) -> Iterator[bytes]:
-    """The state, one record at a time. A node must come before its services and checks."""
+    """Yields the encoded state, one record at a time. In ``records``, a node must come before its services and checks."""
     pack = msgpack.Packer(use_bin_type=False).pack
     nodes: dict[str, Node] = {}
     tables = dict.fromkeys(TABLES)
@@ -133,11 +137,11 @@ def _fields(record: Record) -> dict[str, Any]:
 
 
 class StateReader:
-    """Splits the state into records. Raises ``BadSnapshot``. ``datacenter`` is that of the nodes."""
+    """Splits the state into records as its bytes arrive. Raises ``BadSnapshot``. ``datacenter`` is taken from the node records."""
 
     def __init__(self) -> None:
         self.datacenter = ""
-        # It only finds the end of each value. So no length in the file allocates memory before that many bytes have come.
+        # The scanner only finds the end of each value, so a length in the file allocates no memory before that many bytes have arrived.
         self._scanner = msgpack.Unpacker(max_buffer_size=2 * MAX_RECORD_BYTES)
         self._held = bytearray()
         self._start = 0
@@ -145,11 +149,12 @@ class StateReader:
 
     @property
     def is_whole(self) -> bool:
-        """Whether the bytes so far end with a record."""
+        """Whether the bytes so far end with a complete record."""
         return self._type is None
 
     def feed(self, data: bytes) -> Iterator[tuple[list[Record | Finding], int] | KeyRun]:
-        """For each of Consul's records that ``data`` completes: what it contains, and its size. Most keys come in runs."""
+        """Yields the content and the size of each Consul record that ``data`` completes. Most keys are instead yielded in batches, as a
+        ``KeyRun``."""
         scanner, held = self._scanner, self._held
         scanner.feed(data)
         held += data
@@ -215,7 +220,8 @@ class StateReader:
 
 
 def _out_of_scope(number: int, fields: dict[bytes, Any]) -> list[Record | Finding]:
-    """The report about a record of a peer. Raises ``BadSnapshot`` for a record of another namespace or partition."""
+    """Returns a finding if the record was imported from a peer cluster. Raises ``BadSnapshot`` for a record of another namespace or
+    partition."""
     parts = [fields, fields.get(b"Service"), fields.get(b"Check")]
     scoped = [part for part in parts if isinstance(part, dict) and not _SCOPES.isdisjoint(part)]
     if scoped and (peer := next((text(part[b"PeerName"]) for part in scoped if part.get(b"PeerName")), None)):
@@ -229,7 +235,7 @@ def _out_of_scope(number: int, fields: dict[bytes, Any]) -> list[Record | Findin
 
 
 def _unpacked(data: bytes | bytearray) -> Any:
-    """The value; None if it has too many parts, or such that Python cannot hold."""
+    """Decodes a msgpack value. Returns None if it has too many elements, or elements that Python cannot represent."""
     try:
         if len(data) * MAP_WEIGHT <= MAX_VALUES:
             return msgpack.unpackb(data, raw=True, strict_map_key=False)
@@ -243,7 +249,7 @@ def _unpacked(data: bytes | bytearray) -> Any:
 
 
 def _limits() -> dict[str, Any]:
-    """The arguments with which msgpack raises ``ValueError`` after ``MAX_VALUES``."""
+    """Returns the arguments with which msgpack raises ``ValueError`` after ``MAX_VALUES``."""
     left = MAX_VALUES
 
     def counted(container: Any) -> Any:
@@ -257,7 +263,7 @@ def _limits() -> dict[str, Any]:
 
 
 def _registration(fields: dict[bytes, Any]) -> list[Record | Finding]:
-    """A record is a node alone, or repeats the node with one service or check."""
+    """Converts a registration, which is either a node alone, or repeats the node with one service or check."""
     service, check = fields.get(b"Service"), fields.get(b"Check")
     try:
         if service is not None:
@@ -270,7 +276,7 @@ def _registration(fields: dict[bytes, Any]) -> list[Record | Finding]:
 
 def _check(fields: dict[bytes, Any]) -> list[Record | Finding]:
     status = text(fields.get(b"Status")) or HealthStatus.CRITICAL.value
-    # Consul leaves a check of another status out of ?passing, but DNS and prepared queries return it. So it acts as a warning.
+    # Consul omits a check with any other status from ?passing, but DNS and prepared queries return it. It therefore acts as a warning.
     fields[b"Status"] = status.encode() if status in _STATUSES else HealthStatus.WARNING.value.encode()
     check = from_consul(Check, fields)
     if check.definition.h2ping:
@@ -279,7 +285,7 @@ def _check(fields: dict[bytes, Any]) -> list[Record | Finding]:
 
 
 def _coordinates(value: Any) -> list[Record | Finding]:
-    """One that cannot be read is left out without a report: Consul ignores it too."""
+    """Converts a list of coordinates. An unreadable list is dropped without a finding, because Consul ignores it too."""
     try:
         return [CoordinateUpdate(text(each[b"Node"]), from_consul(Coordinate, each[b"Coord"])) for each in value]
     except (TypeError, KeyError, OddField):
@@ -320,7 +326,7 @@ def _query(fields: dict[bytes, Any]) -> list[Record | Finding]:
 
 
 def _named(number: int, fields: dict[bytes, Any]) -> tuple[str, str]:
-    """Kind and name of a record that is not converted."""
+    """Returns the kind and the name of an unconverted record, for a finding."""
     if number != Type.REGISTRATION:
         names = (text(fields.get(name)) for name in (b"AccessorID", b"Key", b"Name", b"ID"))
         return KINDS[_STORED[number]].singular if number in _STORED else f"record of type {number}", shown(next(filter(None, names), ""))
@@ -332,7 +338,7 @@ def _named(number: int, fields: dict[bytes, Any]) -> tuple[str, str]:
 
 
 def _foreign(number: int, value: Any) -> list[Record | Finding]:
-    """The report about a type that rostra does not store."""
+    """Returns the finding for a record type that rostra does not store."""
     fields = value if isinstance(value, dict) else {}
     if number == Type.CHUNKS:  # parts of a write that was not finished
         return []
@@ -340,18 +346,19 @@ def _foreign(number: int, value: Any) -> list[Record | Finding]:
         return [Finding("intention", shown(f"{text(fields.get(b'SourceName'))} => {text(fields.get(b'DestinationName'))}"), _NO_MESH)]
     if number == Type.CONFIG_ENTRY:
         return [Finding("configuration entry", _entry_name(value), _NO_MESH)]
-    if number == Type.SYSTEM_METADATA:  # since Consul 1.9. Not the value: that of server-management-token is a secret
+    if number == Type.SYSTEM_METADATA:  # since Consul 1.9. The value is not shown, because server-management-token is a secret
         return [Finding("system metadata", shown(text(fields.get(b"Key"))), "only Consul's servers need it", is_internal=True)]
     if number == Type.FEATURE_GATES:  # since Consul 2.1
         return [Finding("feature gate state", "", "only Consul's servers need it", is_internal=True)]
     if number in _INTERNAL:
         return [Finding(f"mesh's {_INTERNAL[number]}", "", _NO_MESH, is_internal=True)]
-    # Not the ID: that of a token from before Consul 1.4 is its secret.
+    # The ID is not shown, because the ID of a token from before Consul 1.4 is its secret.
     return [Finding(f"record of type {number}", shown(text(fields.get(b"Name") or fields.get(b"Key"))), "rostra does not know the type")]
 
 
 def _entry_name(value: Any) -> str:
-    """A configuration entry is a string with two msgpack values: the kind, and the request that would write it."""
+    """Returns ``KIND/NAME`` for a configuration entry. The entry is a string with two msgpack values: the kind, and the request that would
+    write it."""
     try:
         scanner = msgpack.Unpacker(max_buffer_size=MAX_RECORD_BYTES)
         scanner.feed(value)

@@ -1,4 +1,5 @@
-"""Records as length-prefixed ``StateFrame`` messages: the state in rostra's own format, in the log's snapshots and in a restore. Pure."""
+"""Encodes and decodes catalog records as frames: length-prefixed ``StateFrame`` messages. rostra's own backups, the log's snapshots and
+restores all use this format. No I/O."""
 
 from __future__ import annotations
 
@@ -22,11 +23,11 @@ from rostra.errors import Conflict
 from rostra.v1 import catalog_pb2, command_pb2
 
 MAX_FRAME_SIZE: Final = MAX_VALUE_BYTES + 4 * 1024 * 1024
-"""A record comes from one command, and a check also has the tags of its service."""
+"""The largest valid frame. A record comes from one command, and a check also carries the tags of its service."""
 LENGTH: Final = struct.Struct(">I")
 
 _BATCH_FIELDS: Final = ("keys", "values", "flags", "sessions", "lock_indexes", "create_indexes", "modify_indexes")
-"""In the order of the fields of ``KeyValue``."""
+"""The columns of a ``KeyBatch``, in the order of the fields of ``KeyValue``."""
 
 
 def _check_to_proto(check: Check) -> catalog_pb2.Check:
@@ -59,22 +60,22 @@ _FRAMES: Final[Mapping[str, tuple[type, Callable[[Any], Any], Callable[[Any], Re
 }
 _OF_TYPE: Final = {kind: (name, to_proto) for name, (kind, to_proto, _) in _FRAMES.items()}
 CONTENT: Final = tuple(_FRAMES)
-"""The frames of a backup, in their order. So a reader always finds a node before its services and checks."""
+"""The kinds of frames in the order in which a backup has them. A reader thus always finds a node before its services and checks."""
 
 
 def to_frame(record: Record) -> command_pb2.StateFrame:
-    """The frame of a record of one of the types in ``CONTENT``."""
+    """Returns the frame for a record of one of the kinds in ``CONTENT``."""
     name, to_proto = _OF_TYPE[type(record)]
     return command_pb2.StateFrame(**{name: to_proto(record)})
 
 
 def from_frame(frame: command_pb2.StateFrame, kind: str) -> Record:
-    """The record in a frame of that kind, which is one of ``CONTENT``."""
+    """Returns the record in a frame. ``kind`` is the frame's kind, one of ``CONTENT``."""
     return _FRAMES[kind][2](getattr(frame, kind))
 
 
 def to_batch(keys: Sequence[KeyValue]) -> command_pb2.StateFrame:
-    """One frame for all keys, of which there is at least one."""
+    """Returns a single frame for all keys. There must be at least one."""
     frame = command_pb2.StateFrame()
     for name, column in zip(_BATCH_FIELDS, zip(*map(astuple, keys), strict=True), strict=True):
         getattr(frame.key_batch, name).extend(column)
@@ -82,7 +83,7 @@ def to_batch(keys: Sequence[KeyValue]) -> command_pb2.StateFrame:
 
 
 def from_batch(batch: command_pb2.KeyBatch) -> list[KeyValue]:
-    """The keys of a batch. Raises ``Conflict``."""
+    """Returns the keys of a batch. Raises ``Conflict``."""
     columns = [getattr(batch, name)[:] for name in _BATCH_FIELDS]
     if len(set(map(len, columns))) != 1:
         raise Conflict("the catalog's snapshot has a batch of keys whose lists differ in length")
@@ -90,7 +91,7 @@ def from_batch(batch: command_pb2.KeyBatch) -> list[KeyValue]:
 
 
 def encode_keys(keys: Iterable[KeyValue]) -> Iterator[bytes]:
-    """One encoded frame for each key. It fills the same message each time, which is faster than ``to_frame``."""
+    """Yields one encoded frame for each key. Reuses one message, which is faster than ``to_frame``."""
     frame = command_pb2.StateFrame()
     key = frame.key
     for record in keys:
@@ -136,7 +137,7 @@ class FrameReader:
         self._buffer += data
 
     def take(self, limit: int) -> list[bytes]:
-        """The next complete frames, at most ``limit``, each without its length."""
+        """Returns up to ``limit`` complete frames, without their length prefixes."""
         frames: list[bytes] = []
         offset, size, head, length_at = 0, len(self._buffer), LENGTH.size, LENGTH.unpack_from
         with memoryview(self._buffer) as buffer:

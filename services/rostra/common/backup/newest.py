@@ -1,4 +1,9 @@
-"""Decides which file a place stands for (docs/design/backup.md#the-newest-backup). Pure."""
+"""Chooses the backup to restore when the operator names a directory or bucket instead of a file (docs/design/backup.md#the-newest-backup).
+No I/O.
+
+The newest backup is chosen. If the choice is ambiguous, for example because backups of unrelated clusters are there, the operator must name
+a file.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +16,7 @@ from rostra.common.backup.archive import CONSUL, Meta
 from rostra.common.backup.records import shown
 
 SHORT_ID: Final = 8
-"""The characters of a cluster's ID that the name of a scheduled backup has."""
+"""The number of characters of the cluster ID in the name of a scheduled backup."""
 MAX_NOTES: Final = 5
 
 
@@ -22,32 +27,34 @@ class Candidate(NamedTuple):
     """Its path or URL."""
     size: int
     time_s: int
-    """From its name, or else from its description. Without both it is the time of the last write, so the backup is not newer than this."""
+    """The time of the backup, from its name or else its metadata. Without either, it is the file's modification time, which is an upper
+    bound."""
     is_sealed: bool
     named_cluster: str = ""
     """The start of the cluster's ID, if the name has it."""
     meta: Meta | None = None
+    """The backup's metadata, or None if it cannot be read."""
     problem: str = ""
-    """Why the description cannot be read."""
+    """The reason why the metadata cannot be read."""
     is_other: bool = False
     """Whether the file has turned out to belong to another program."""
 
     @property
     def cluster(self) -> str:
-        """Empty if it is unknown."""
+        """The cluster ID or its start, or an empty string if it is unknown."""
         return self.named_cluster if self.meta is None else self.meta.cluster or CONSUL
 
 
 class Choice(NamedTuple):
-    """``notes`` say which files were passed over, and why."""
+    """The chosen file. ``notes`` say which files were skipped, and why."""
 
     file: Candidate
     notes: Sequence[str]
 
 
 def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_secrets: bool = False) -> Choice:
-    """The newest of the files, which must include a possible backup. With ``needs_secrets``, one that has the CA comes first. Raises
-    ``ValueError`` if only the operator can decide."""
+    """Returns the newest of the files, of which at least one must be a possible backup. With ``needs_secrets``, a backup that has the
+    cluster secrets (``heritage``, with the CA) is preferred. Raises ``ValueError`` if only the operator can decide."""
     clusters = _by_cluster([each for each in files if not each.is_other])
     strays = clusters.pop("", [])
     lasting = [own for own in clusters.values() if not any(_continues(other, own) for other in clusters.values() if other is not own)]
@@ -77,7 +84,8 @@ def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_sec
 
 
 def saved_s(meta: Meta | None) -> float:
-    """The Unix time of the state in a backup; 0: unknown. Consul has it only at the end of the ID, in milliseconds."""
+    """Returns the Unix time of the state in a backup, or 0 if it is unknown. Consul records it only at the end of the ID, in
+    milliseconds."""
     try:
         time_s = 0.0 if meta is None else datetime.fromisoformat(meta.time).timestamp() if meta.time else int(meta.id.split("-")[2]) / 1000
         datetime.fromtimestamp(time_s, UTC)
@@ -87,7 +95,7 @@ def saved_s(meta: Meta | None) -> float:
 
 
 def shown_time(time_s: int) -> str:
-    """In the format of RFC 3339."""
+    """Formats a Unix time as in RFC 3339."""
     return datetime.fromtimestamp(time_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -100,7 +108,7 @@ def _by_cluster(files: Sequence[Candidate]) -> dict[str, list[Candidate]]:
 
 
 def _newest(files: Sequence[Candidate]) -> Candidate:
-    """Within a cluster, the log index decides: it needs no clock."""
+    """Returns the newest file of one cluster. The log index decides, because it does not depend on a clock."""
     return max(files, key=lambda each: (_index(each), bool(each.meta and each.meta.heritage), each.time_s, each.source))
 
 
@@ -109,7 +117,8 @@ def _index(file: Candidate) -> int:
 
 
 def _continues(later: Sequence[Candidate], earlier: Sequence[Candidate]) -> bool:
-    """Whether one cluster was restored from the other, in the same datacenter. A cluster that has gone on saving was only copied."""
+    """Whether the cluster of ``later`` was restored from that of ``earlier``, in the same datacenter, and replaced it. A cluster that kept
+    saving backups was only copied."""
     heir, last = _newest(later), _newest(earlier)
     if heir.meta is None:
         return False
@@ -120,7 +129,8 @@ def _continues(later: Sequence[Candidate], earlier: Sequence[Candidate]) -> bool
 
 
 def _check_unread(chosen: Candidate, unread: Sequence[Candidate], own: Sequence[Candidate], now_s: float, *, has_key: bool) -> list[str]:
-    """Raises ``ValueError`` for a file that may be the right one. Returns notes about the others, except those that are surely older."""
+    """Raises ``ValueError`` if an unreadable file may be the newest backup. Returns notes about the other unreadable files, except those
+    that are certainly older."""
     known_s = max((each.time_s for each in own if each.meta is not None and each.time_s <= now_s), default=0)
     notes = []
     for each in sorted(unread, key=lambda file: -file.time_s):
@@ -139,7 +149,7 @@ def _may_be_newest(file: Candidate) -> str:
 
 
 def _table(files: Sequence[Candidate]) -> str:
-    """One line for each file, the oldest first. It ends with the name, which can be given to a command."""
+    """Formats one line for each file, the oldest first. Each line ends with the file's name, which can be passed to a command."""
     lines = []
     for each in sorted(files, key=lambda file: file.time_s):
         facts = each.problem if each.meta is None else f"datacenter {shown(each.meta.datacenter) or 'unknown'}, index {each.meta.index}"

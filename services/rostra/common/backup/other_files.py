@@ -1,4 +1,5 @@
-"""Distinguishes the files of other programs from corrupt backups. In case of doubt, a file counts as a backup. Pure."""
+"""Distinguishes the files of other programs from corrupt backups, so that the search for the newest backup can skip the former. An
+ambiguous file counts as a backup. No I/O."""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ from typing import Final
 from rostra.common.backup import archive
 
 MAX_VERIFIED_BYTES: Final = 64 << 20
-"""The most that is decompressed to reach the checksum of a gzip file."""
+"""The maximum number of bytes that are decompressed to reach the checksum of a gzip file."""
 
 _LOG_OR_MARKER: Final = re.compile(
     r"(^|[._-])(log|err|errors?|out|stderr|stdout|txt|md|json|lock|lck|pid|ok|done|success|flag|stamp|status|md5|sha256)([.-]\d+)*(\.gz)?$",
@@ -21,14 +22,15 @@ _CONTROL_CHARACTER: Final = re.compile(rb"[\x00-\x08\x0e-\x1a\x1c-\x1f]")
 
 
 def may_be_backup(head: bytes) -> bool:
-    """Whether the file begins as gzip or age do, or ends before that shows. A start of zeros counts too: a crash can leave one."""
+    """Whether the file starts like gzip or age, or is too short to determine that. A start of zeros counts too, because a crash can leave
+    one."""
     text = archive.without_spacing(head[: archive.HEAD_BYTES])
     starts = ((archive.GZIP_MAGIC, head), (archive.SEALED_MAGIC, head), (archive.ARMOR_BEGIN, text))
     return any(magic.startswith(start[: len(magic)]) for magic, start in starts)
 
 
 def is_log_or_marker(name: str) -> bool:
-    """Whether the name is typical of a log, lock or marker file. It decides only for a file whose content shows nothing."""
+    """Whether the name is typical of a log, lock or marker file. This is used only if the content is inconclusive."""
     return _LOG_OR_MARKER.search(name) is not None
 
 
@@ -58,7 +60,7 @@ def is_other_archive(name: str, parts: Iterable[bytes]) -> bool:
 
 
 def _first_member(start: bytes) -> str | None:
-    """The name in the first tar header, or None if there is no valid header."""
+    """Returns the name in the first tar header, or None if there is no valid header."""
     try:
         return tarfile.TarInfo.frombuf(start[: tarfile.BLOCKSIZE], "utf-8", "replace").name
     except tarfile.TarError:

@@ -1,4 +1,5 @@
-"""The places of backups: a directory, or a prefix in a bucket of S3. Every method blocks. A bucket also raises the errors of botocore."""
+"""Lists and reads the files at a backup destination: a directory, or a prefix in an S3 bucket. Every method blocks. A bucket also raises
+botocore's errors."""
 
 from __future__ import annotations
 
@@ -14,14 +15,15 @@ from rostra.common.aws import configured_region
 from rostra.connecting.keepalive import LastUse
 
 START_BYTES: Final = 72 * 1024
-"""The description of a backup is within so many bytes, unless the file is armored. Of a sealed file, they hold the first chunk."""
+"""The size of the file prefix that contains a backup's metadata, unless the file is ASCII-armored. For an encrypted file, it holds the
+first chunk."""
 CONNECTIONS: Final = 16
-"""Requests that a bucket gets at the same time."""
+"""The maximum number of concurrent requests to a bucket."""
 _CHECKSUM_OPTIONS: Final = ("request_checksum_calculation", "response_checksum_validation")
 
 
 class Stored(NamedTuple):
-    """A file. ``time_s`` is a Unix time."""
+    """A file at a destination. ``time_s`` is its Unix modification time."""
 
     name: str
     size: int
@@ -29,6 +31,8 @@ class Stored(NamedTuple):
 
 
 class Directory:
+    """A backup destination on the local file system."""
+
     def __init__(self, path: Path) -> None:
         self._path = path
 
@@ -36,17 +40,17 @@ class Directory:
         return str(self._path / name)
 
     def files(self, prefix: str = "") -> list[Stored]:
-        """The files whose names begin with ``prefix``."""
+        """Returns the files whose names start with ``prefix``."""
         found = []
         for path in self._path.iterdir():
-            with suppress(FileNotFoundError):  # its server has just deleted it
+            with suppress(FileNotFoundError):  # the server that wrote it has just deleted it
                 if path.name.startswith(prefix) and path.is_file():
                     status = path.stat()
                     found.append(Stored(path.name, status.st_size, int(status.st_mtime)))
         return found
 
     def broken_links(self) -> list[Stored]:
-        """The symbolic links whose target cannot be reached, as on a disk that is not mounted. The time is that of the link."""
+        """Returns the symbolic links whose target is unreachable, as on a disk that is not mounted. The time is that of the link itself."""
         found = []
         for path in self._path.iterdir():
             with suppress(FileNotFoundError):
@@ -55,19 +59,20 @@ class Directory:
         return found
 
     def read(self, name: str) -> tuple[IO[bytes], int]:
-        """The open file, which the caller closes, and its size."""
+        """Returns the open file, which the caller closes, and its size."""
         file = (self._path / name).open("rb")
         return file, os.fstat(file.fileno()).st_size
 
     def start_of(self, file: Stored) -> Generator[bytes]:
-        """The parts of the file, for a caller that needs only the first ones."""
+        """Yields the file in chunks, for a caller that needs only its start."""
         with (self._path / file.name).open("rb") as opened:
             while data := opened.read(START_BYTES):
                 yield data
 
 
 class Bucket:
-    """As ``Directory``. botocore takes keys and endpoint from the environment, the files in ``~/.aws``, the task or the instance."""
+    """A backup destination in S3, with the same methods as ``Directory``. botocore takes credentials and endpoint from the environment, the
+    files in ``~/.aws``, the ECS task or the EC2 instance."""
 
     def __init__(self, bucket: str, prefix: str) -> None:
         self._bucket = bucket
@@ -76,7 +81,7 @@ class Bucket:
         self._client: Any = None
         self._last_use = LastUse()
         self._settings: list[bytes] = []
-        """The content of the files in ``~/.aws`` when the session began."""
+        """The content of the files in ``~/.aws`` when the session was created."""
 
     def where(self, name: str) -> str:
         return f"s3://{self._bucket}/{self._prefix}{name}"
@@ -94,14 +99,15 @@ class Bucket:
         return response["Body"], response["ContentLength"]
 
     def start_of(self, file: Stored) -> Generator[bytes]:
-        """Several threads may call it, after ``files``."""
+        """Yields the file in chunks. Several threads may call this concurrently, after ``files``."""
         for start in range(0, file.size, START_BYTES):
             part = f"bytes={start}-{start + START_BYTES - 1}"
             with closing(self._client.get_object(Bucket=self._bucket, Key=self._prefix + file.name, Range=part)["Body"]) as body:
                 yield body.read()
 
     def _connect(self) -> Any:
-        """The client. It is kept until the files in ``~/.aws`` change: a session is 15 MB in cycles, which an agent collects late."""
+        """Returns the S3 client. It is reused until the files in ``~/.aws`` change, because a session holds 15 MB in reference cycles,
+        which an agent collects late."""
         from botocore.config import Config
         from botocore.exceptions import NoCredentialsError
         from botocore.session import Session
@@ -115,7 +121,7 @@ class Bucket:
                 session.register_component("data_loader", self._session.get_component("data_loader"))  # it has most of the 15 MB
             self._session, self._settings, self._client = session, _settings(session), None
         if self._client is None:
-            if self._session.get_credentials() is None:  # a client would never look for them again
+            if self._session.get_credentials() is None:  # a client that is created without credentials never searches for them again
                 raise NoCredentialsError
             # From version 1.36 on, botocore sends checksums in a trailer (aws-chunked), which many stores refuse.
             plain = {name: "when_required" for name in _CHECKSUM_OPTIONS if name in Config.OPTION_DEFAULTS}

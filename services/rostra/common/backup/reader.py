@@ -1,4 +1,4 @@
-"""Reads the records of a backup of either format as a stream, and reports what a restore would skip or change. Pure."""
+"""Reads the records of a backup of either format as a stream, and reports what a restore would skip or change. No I/O."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ MAX_RECORDS: Final = 20_000_000
 """A small file can expand to far more records than a catalog could hold."""
 MAX_LISTED: Final = 10_000
 MAX_UNLISTED: Final = 500_000
-"""A file with more findings is refused: it is no catalog that rostra could take over."""
+"""A file with more findings (skipped or changed records) is refused, because it is not a catalog that rostra could take over."""
 FRAMES_AT_ONCE: Final = 128
-"""The keys that are decoded in one step, which takes under a millisecond."""
+"""The number of frames that are decoded in one step, which takes under a millisecond for keys."""
 SMALL_FRAME_BYTES: Final = 64 * 1024
 """A frame up to this size stays within every size limit when default values are filled in."""
 ALWAYS_COUNTED: Final = (Node, PlacedService, Check)
@@ -47,7 +47,7 @@ class Tally:
         sums[1] += size
 
     def summary(self, size: int) -> Summary:
-        """The summary of a state of ``size`` bytes."""
+        """Returns the summary of a state of ``size`` bytes."""
         return Summary(
             size=size, records={row.plural: RecordStats(*self._counts[kind]) for kind, row in KINDS.items() if kind in self._counts}
         )
@@ -57,8 +57,9 @@ class SnapshotReader:
     """Yields the records that a restore would store, each after those that it refers to. They are verified only at the end of the file.
     Raises ``BadSnapshot``.
 
-    ``findings`` names the first ``MAX_LISTED`` records that are skipped or changed, and ``unlisted`` counts the others. ``record_size`` is
-    the size of the last record in the state. ``meta`` and ``summary`` exist after the end of the file."""
+    ``findings`` lists the first ``MAX_LISTED`` records that are skipped or changed, and ``unlisted`` counts the others. ``record_size`` is
+    the encoded size of the record that was yielded last. ``meta`` and ``summary`` are set at the end of the file.
+    """
 
     meta: Meta
     summary: Summary
@@ -73,11 +74,12 @@ class SnapshotReader:
         self._soundness = Soundness()
         self._tally = Tally()
         self._place = 0
+        """The position in ``CONTENT`` of the last frame's kind. Frames must come in that order."""
         self._records = 0
 
     @property
     def is_from_consul(self) -> bool:
-        """Whether Consul wrote the file. This is known from the first record on, because rostra begins a file with its description."""
+        """Whether Consul wrote the file. This is known from the first record on, because rostra writes the metadata first."""
         return self._archive.meta is None or self._archive.meta.is_from_consul
 
     @property
@@ -86,7 +88,7 @@ class SnapshotReader:
         return "" if self._archive.meta is None else self._archive.meta.cluster
 
     def read(self, chunks: Iterable[bytes]) -> Iterator[Record]:
-        """The records of a whole file."""
+        """Yields the records of a whole file."""
         for chunk in chunks:
             for record in self.feed(chunk):
                 if isinstance(record, Policy):
@@ -100,25 +102,25 @@ class SnapshotReader:
         self.finish()
 
     def feed(self, data: bytes) -> Iterator[Record | KeyRun | None]:
-        """The records that ``data`` completes, for a caller that must not block: each step is short, and yields None if it has no record.
-        Call ``check_rules`` for each policy, and ``finish`` at the end."""
+        """Yields the records that ``data`` completes, for a caller that must not block. Each step is short, and yields None if it has no
+        record. The caller must call ``check_rules`` for each policy, and ``finish`` at the end."""
         for piece in self._archive.feed(data):
             yield None
             yield from self._consuls_records(piece) if self._archive.is_consuls_format else self._own_records(piece)
 
     def frame_of(self, record: Record) -> command_pb2.StateFrame:
-        """The frame of a record. That of the last record is not made again."""
+        """Returns the frame of a record. The frame of the last record is reused."""
         return self._soundness.frame_of(record)
 
     def check_rules(self, policy: Policy) -> None:
-        """Reports a policy that rostra cannot read. This can take half a second."""
+        """Adds a finding if rostra cannot parse the policy. This can take half a second."""
         try:
             read_rules(policy.rules)
         except BadRequest as error:
             self.report(finding(policy, f"its tokens have no rights until it is corrected: {error}", is_kept=True))
 
     def finish(self) -> None:
-        """Checks that the file is complete and undamaged."""
+        """Checks that the file is complete and intact."""
         meta, size = self._archive.finish()
         if not (self._consul.is_whole if self._archive.is_consuls_format else self._frames.is_empty):
             raise BadSnapshot("the snapshot is damaged: its state ends within a record")
@@ -171,13 +173,14 @@ class SnapshotReader:
         try:
             self._soundness.check(record)
         except BadRequest as error:
-            if not isinstance(record, CoordinateUpdate):  # Consul keeps those of nodes that are gone
+            if not isinstance(record, CoordinateUpdate):  # Consul keeps the coordinates of nodes that are gone
                 self.report(finding(record, str(error)))
             return None
         return self._taken(record, size)
 
     def _own_records(self, piece: bytes) -> Iterator[Record | KeyRun]:
-        """rostra writes no record that it cannot restore, so such a record means a corrupt file."""
+        """Yields the records of rostra's own format. rostra writes only records that it can restore, so an invalid one means a corrupt
+        file."""
         self._frames.feed(piece)
         try:
             while frames := self._frames.take(FRAMES_AT_ONCE):

@@ -1,4 +1,5 @@
-"""What a backup contains, in either format, and the report about records that are not restored as they were. Pure."""
+"""The types of the records in a backup of either format, and of the report that a restore returns about skipped or changed records. No
+I/O."""
 
 from __future__ import annotations
 
@@ -17,11 +18,11 @@ from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session
 
 MAX_SHOWN: Final = 200
-"""Most characters of a name or a problem in a report."""
+"""The maximum number of characters of a name or a problem in a report."""
 
 
 class PlacedService(Struct, frozen=True):
-    """An instance with the name of its node."""
+    """A service instance with the name of its node."""
 
     node: str
     service: Service
@@ -41,8 +42,8 @@ Record: TypeAlias = (
 
 
 class Finding(Struct, frozen=True, rename="pascal"):
-    """A record that is skipped or, with ``is_kept``, that is restored but does not act as before. ``is_internal``: Consul made it for
-    itself. No field has a secret."""
+    """A report about a record that is skipped or, if ``is_kept`` is set, is restored but behaves differently. ``is_internal`` marks a
+    record that Consul created for its own use. No field contains a secret."""
 
     kind: str
     name: str
@@ -55,7 +56,7 @@ class Finding(Struct, frozen=True, rename="pascal"):
 
 
 class RestoreProgress(Struct, frozen=True, rename="pascal"):
-    """How much of a checked file the log has taken."""
+    """How much of a validated backup has been written to the log."""
 
     done_bytes: int
     total_bytes: int
@@ -74,8 +75,11 @@ class TokenChange(Struct, frozen=True, rename="pascal"):
 
 
 class Restored(Struct, frozen=True, rename="pascal"):
-    """The result of a restore, which took effect at the log index ``index``. ``unlisted`` counts the findings that are left out, and
-    ``unlisted_tokens`` the tokens. ``revived`` has the kind and the name of each record that the caller has named."""
+    """The result of a restore, which took effect at the log index ``index``.
+
+    ``unlisted`` counts the findings that are omitted, and ``unlisted_tokens`` the omitted tokens. ``revived`` has the kind and the name of
+    each record that the caller explicitly requested to bring back (see ``REVIVABLE``).
+    """
 
     index: int
     findings: tuple[Finding, ...] = ()
@@ -87,7 +91,8 @@ class Restored(Struct, frozen=True, rename="pascal"):
 
 
 class Kind(NamedTuple):
-    """A type of record as people see it. ``plural`` is its name in the summary of a backup."""
+    """How reports refer to a type of record. ``plural`` is its name in the summary of a backup, and ``name`` returns the name of one
+    record."""
 
     singular: str
     plural: str
@@ -118,11 +123,12 @@ KINDS: Final[Mapping[type, Kind]] = {
     ClusterLink: Kind("link", "links", lambda link: link.name),
     AutopilotConfiguration: Kind("autopilot", "autopilot", lambda configuration: ""),
 }
-"""In the order of a summary."""
+"""The kind of each record type, in the order of a summary."""
 
 
 class Revivable(NamedTuple):
-    """How the caller of a restore names a type of record: by a field of ``Revived``, or by a flag, which is also the HTTP parameter."""
+    """How the caller of a restore selects ACL records of one type to bring back, which a secure cluster would otherwise keep in their
+    current state. It uses a field of ``Revived``, or a flag, which is also the HTTP parameter."""
 
     field: str
     flag: str
@@ -137,24 +143,25 @@ REVIVABLE: Final[Mapping[type, Revivable]] = {
 
 
 def identify(record: Record) -> tuple[str, str]:
-    """The kind and the name of a record, for people. The name has no secret."""
+    """Returns the kind and the name of a record, for reports. The name contains no secret."""
     kind = KINDS[type(record)]
     return kind.singular, shown(kind.name(record))
 
 
 def finding(record: Record, problem: str, *, is_kept: bool = False) -> Finding:
-    """Reports a problem of the record."""
+    """Returns a finding about the record."""
     return Finding(*identify(record), shown(problem), is_kept)
 
 
 def shown(text: str) -> str:
-    """Text from a file as one short line."""
+    """Returns text from a file as one short, printable line."""
     line = "".join(character if character.isprintable() else repr(character)[1:-1] for character in text[: MAX_SHOWN + 1])
     return line if len(line) <= MAX_SHOWN else f"{line[:MAX_SHOWN]}…"
 
 
 def advised_first_index(file_index: int) -> int:
-    """A ``raft_first_index`` with which a new cluster can keep the indexes of this file, and of later ones of the same Consul."""
+    """Returns a ``raft_first_index`` with which a new cluster can keep the indexes of this file, and of later files from the same Consul
+    cluster."""
     return file_index + 10**9
 
 

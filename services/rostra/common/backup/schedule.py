@@ -1,4 +1,8 @@
-"""The gossip tags in which a server tells all nodes how its backups go, the syntax of their destination, and their names. Pure."""
+"""The formats of scheduled backups: the gossip tags in which a server reports their status to all nodes, the syntax of their destination,
+and their file names. No I/O.
+
+"Sealed" means encrypted to the public key in ``backup.seal_to``.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +13,11 @@ from typing import Final, NamedTuple
 
 TAG: Final = "backup"
 SEAL_TAG: Final = "seal"
-"""The setting ``backup.seal_to`` of a server that has it, as ``short_key``."""
+"""The tag with the ``short_key`` of the server's ``backup.seal_to``, if that is set."""
 NOT_SEALED: Final = "off"
-"""The value of ``backup.seal_to`` that switches sealing off."""
+"""The value of ``backup.seal_to`` that disables encryption."""
 OUTDATED: Final = "-"
-"""In place of a recovery mark: the newest backup lacks a change, or its content is unknown."""
+"""Replaces the recovery mark (see ``BackupReport.mark``) if the newest backup lacks a change, or if its content is unknown."""
 ENDING: Final = ".snap"
 SEALED_ENDING: Final = ".snap.age"
 _STAMP: Final = "%Y%m%dT%H%M%SZ"
@@ -23,18 +27,19 @@ _S3: Final = re.compile(r"s3://([A-Za-z0-9._-]{3,255})(?:/(.*))?")
 
 
 class BackupReport(NamedTuple):
-    """How the scheduled backups of one server go."""
+    """The status of one server's scheduled backups."""
 
     interval_s: int
     last_s: int | None = None
     """The Unix time of the last verified backup; None if the server knows of none."""
     is_failing: bool = False
     cannot_delete: bool = False
-    """Old files stay."""
+    """Whether the server fails to delete old files."""
     mark: str | None = None
-    """The recovery mark of the last backup, or ``OUTDATED``. Empty unless the cluster admits its nodes. Version 0.4 reports None."""
+    """The recovery mark of the last backup (a digest of the state that a recovery needs), or ``OUTDATED``. Empty unless the cluster admits
+    its nodes. Version 0.4 reports None."""
     sealed_to: str = ""
-    """The public key of the last backup; empty if it is plain, or if the key is unknown."""
+    """The public key to which the last backup is encrypted. Empty if it is unencrypted, or if the key is unknown."""
 
     @property
     def tag_value(self) -> str:
@@ -43,7 +48,7 @@ class BackupReport(NamedTuple):
 
 
 def report_in(tags: Mapping[str, str]) -> BackupReport | None:
-    """None if the member makes no scheduled backups. Later versions may add fields to the tag."""
+    """Parses a member's backup tag. Returns None if the member makes no scheduled backups. Later versions may add fields to the tag."""
     if (found := _VALUE.fullmatch(tags.get(TAG, ""))) is None:
         return None
     last_s = int(found[2]) if found[2] else None
@@ -56,12 +61,13 @@ def saves_only_by_clock(tags: Mapping[str, str]) -> bool:
 
 
 def short_key(seal_to: str) -> str:
-    """The end of a public key, which tells keys apart; ``NOT_SEALED`` for no key. All tags of a member share 512 bytes."""
+    """Returns the end of a public key, which is enough to distinguish keys, or ``NOT_SEALED`` if there is no key. It is shortened because
+    all tags of a member share 512 bytes."""
     return seal_to[-8:].lower() or NOT_SEALED
 
 
 def bucket_and_prefix(destination: str) -> tuple[str, str] | None:
-    """The parts of ``s3://BUCKET/PREFIX``; None for a directory. Raises ``ValueError`` for any other URL."""
+    """Returns the parts of ``s3://BUCKET/PREFIX``, or None for a directory. Raises ``ValueError`` for any other URL."""
     if found := _S3.fullmatch(destination):
         prefix = (found[2] or "").strip("/")
         return found[1], prefix and f"{prefix}/"
@@ -71,12 +77,12 @@ def bucket_and_prefix(destination: str) -> tuple[str, str] | None:
 
 
 def file_name(prefix: str, time_s: int, *, is_sealed: bool) -> str:
-    """The name of a scheduled backup. ``prefix`` is ``DATACENTER-CLUSTER-SERVER-``."""
+    """Returns the name of a scheduled backup. ``prefix`` is ``DATACENTER-CLUSTER-SERVER-``."""
     return prefix + datetime.fromtimestamp(time_s, UTC).strftime(_STAMP) + (SEALED_ENDING if is_sealed else ENDING)
 
 
 def prefix_and_time(name: str) -> tuple[str, int] | None:
-    """The reverse of ``file_name``; None for any other name."""
+    """Parses a name from ``file_name`` into its prefix and time. Returns None for any other name."""
     try:
         return (found[1], int(datetime.fromisoformat(found[2]).timestamp())) if (found := _NAME.fullmatch(name)) else None
     except ValueError:

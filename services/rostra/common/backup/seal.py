@@ -1,6 +1,6 @@
-"""Sealed backups: the format of age, version 1, with X25519 recipients (https://age-encryption.org/v1). Both directions are streams.
+"""Encrypts ("seals") and decrypts backups as streams, in the age format, version 1, with X25519 recipients (https://age-encryption.org/v1).
 
-A *recipient* is the public half of a key, ``age1…``. The private half, ``AGE-SECRET-KEY-1…``, is a line of a key file.
+A *recipient* is the public half of a key, ``age1…``. The private half, ``AGE-SECRET-KEY-1…``, is a line in a key file.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ _CORRUPT_HEADER: Final = "the sealed snapshot is damaged or cut off: its header 
 
 
 class WrongKey(BadRequest):
-    """None of the keys opens the file."""
+    """None of the keys can decrypt the file."""
 
 
 def new_key() -> tuple[str, str]:
-    """The text of a new key file, and its recipient."""
+    """Generates a key. Returns the text of its key file, and its recipient."""
     key = X25519PrivateKey.generate()
     recipient = recipient_of(key)
     return f"# public key: {recipient}\n{bech32.encode(_PRIVATE, key.private_bytes_raw()).upper()}\n", recipient
@@ -57,7 +57,7 @@ def recipient_of(key: X25519PrivateKey) -> str:
 
 
 def public_key(recipient: str) -> X25519PublicKey:
-    """Raises ``ValueError``. Its message does not quote the text, which may be a private key."""
+    """Parses a recipient. Raises ``ValueError``, whose message does not quote the text, because it may be a private key."""
     if (data := bech32.decode(_PUBLIC, recipient, KEY_BYTES)) is not None:
         key = X25519PublicKey.from_public_bytes(data)
         with suppress(ValueError):  # a point of low order
@@ -67,8 +67,8 @@ def public_key(recipient: str) -> X25519PublicKey:
 
 
 def private_keys(text: str) -> list[X25519PrivateKey]:
-    """The keys in the text of a key file. Keys of age's other types are skipped. Raises ``ValueError`` if it has none, or a line that is
-    no key and no comment."""
+    """Parses the text of a key file, skipping keys of age's other types. Raises ``ValueError`` if it has no usable key, or a line that is
+    neither a key nor a comment."""
     keys = []
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
         if line and not line.startswith("#") and not _OTHER_KEY.match(line):
@@ -86,7 +86,7 @@ def private_keys(text: str) -> list[X25519PrivateKey]:
 
 
 class Sealer:
-    """Seals one file. It knows the key of that file, so it can also read the file back without a private key."""
+    """Encrypts one file. It knows that file's symmetric key, so it can also read the file back without a private key."""
 
     def __init__(self, recipient: str) -> None:
         theirs, ours = public_key(recipient), X25519PrivateKey.generate()
@@ -98,7 +98,7 @@ class Sealer:
         self._is_used = False
 
     def seal(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
-        """The sealed file, in one step for each piece. A step may yield no bytes."""
+        """Yields the encrypted file, in one step for each input piece. A step may yield no bytes."""
         assert not self._is_used, "a key seals only one file"
         self._is_used = True
         yield self._head
@@ -108,17 +108,18 @@ class Sealer:
         yield self._cipher.encrypt(*chunks.last(), None)
 
     def reader(self) -> Opener:
-        """Opens the file that ``seal`` has made."""
+        """Returns a decryptor for the file that ``seal`` has produced."""
         return Opener(self._cipher, self._head)
 
 
 class Opener:
-    """Opens a file whose header is known. Its methods raise ``BadSnapshot``; the file is complete only when ``finish`` has returned."""
+    """Decrypts a file whose header is already known. Its methods raise ``BadSnapshot``. The file is complete only when ``finish`` has
+    returned."""
 
     def __init__(self, cipher: ChaCha20Poly1305, head: bytes = b"") -> None:
         self._cipher = cipher
         self._head = head
-        """What must still come before the first chunk."""
+        """The header bytes that are still expected before the first chunk."""
         self._chunks = _Chunks(CHUNK_BYTES + TAG_BYTES)
 
     def feed(self, data: bytes) -> Iterator[bytes]:
@@ -130,7 +131,7 @@ class Opener:
             yield self._opened(*chunk)
 
     def finish(self) -> bytes:
-        """The last chunk."""
+        """Decrypts and returns the last chunk."""
         data = self._opened(*self._chunks.last())
         if not data and self._chunks.count:
             raise BadSnapshot("the sealed snapshot is damaged: its last chunk is empty")
@@ -144,12 +145,13 @@ class Opener:
 
 
 def seal(pieces: Iterable[bytes], recipient: str) -> Iterator[bytes]:
-    """See ``Sealer.seal``."""
+    """Encrypts a stream to the recipient. See ``Sealer.seal``."""
     return Sealer(recipient).seal(pieces)
 
 
 def unseal(pieces: Iterable[bytes], keys: Sequence[X25519PrivateKey]) -> Iterator[bytes]:
-    """The plain file. The call reads the header, and raises ``WrongKey`` or ``BadSnapshot``. The iterator raises ``BadSnapshot``."""
+    """Returns an iterator over the decrypted file. The call itself reads the header, and raises ``WrongKey`` or ``BadSnapshot``. The
+    iterator raises ``BadSnapshot``."""
     rest, held = _without_armor(iter(pieces)), b""
     while (end := _HEADER_END.search(held, 0, MAX_HEADER_BYTES)) is None:
         if len(held) >= MAX_HEADER_BYTES or (piece := next(rest, None)) is None:
@@ -171,7 +173,8 @@ def unseal(pieces: Iterable[bytes], keys: Sequence[X25519PrivateKey]) -> Iterato
 
 
 def _without_armor(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """The binary form of a file in either form. The armor is base64 between two lines. The seal detects any change of the content."""
+    """Yields the binary form of a file that is binary or ASCII-armored. The armor is base64 between two marker lines. Decryption detects
+    any change of the content."""
     first = next(filter(None, pieces), b"")
     if SEALED_MAGIC.startswith(first[:1]):
         yield from chain([first], pieces)
@@ -195,7 +198,8 @@ def _without_armor(pieces: Iterator[bytes]) -> Iterator[bytes]:
 
 
 class _Chunks:
-    """Cuts a stream into chunks, each with its nonce. A full chunk is held back until more follows, because the last one is marked."""
+    """Splits a stream into chunks, each with its nonce. A full chunk is held back until more data follows, because the nonce of the last
+    chunk is marked."""
 
     def __init__(self, size: int) -> None:
         self.count = 0
@@ -227,7 +231,7 @@ def _file_key(header: bytes, keys: Sequence[X25519PrivateKey]) -> bytes:
 
 
 def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
-    """The share and the wrapped file key of each stanza of the type X25519. Of other types, only the form is checked."""
+    """Returns the ephemeral share and the wrapped file key of each X25519 stanza. Stanzas of other types are only checked for syntax."""
     if not header.startswith(_VERSION + b"\n"):
         raise BadSnapshot("the sealed snapshot is damaged, or has another version of the format than age v1")
     found, place = [], len(_VERSION) + 1
@@ -262,7 +266,7 @@ def _base64(data: bytes) -> bytes:
 
 
 def _from_base64(text: bytes, size: int) -> bytes:
-    """Only the canonical form is valid."""
+    """Decodes exactly ``size`` bytes. Only the canonical encoding is valid."""
     with suppress(ValueError):
         if len(data := base64.b64decode(text + b"==")) == size and _base64(data) == text:
             return data

@@ -1,6 +1,8 @@
-"""What a record needs to be restored: that the catalog can hold it, and that the records it refers to came before it. Pure.
+"""Validates the records of a backup before a restore: the catalog must be able to hold each record, and the records that it refers to must
+have come before it. No I/O.
 
-This is less than the API demands of a new record. Consul has other limits, and what it stored must survive a restore and later backups.
+This is less strict than the API's validation of a new record. Consul has different limits, and whatever it stored must survive a restore
+and later backups.
 """
 
 from __future__ import annotations
@@ -27,15 +29,15 @@ from rostra.errors import BadRequest
 from rostra.v1 import command_pb2
 
 MAX_KEY_BYTES: Final = MAX_COMMAND_BYTES - 8192
-"""Largest key with its value: it must fit into a part of a restore."""
+"""The maximum size of a key with its value. It must fit into one of the log commands into which a restore is split."""
 MAX_OTHER_BYTES: Final = 4 << 20
-"""Largest record that is no key."""
+"""The maximum size of any other record."""
 MAY_LOSE_EFFECTS: Final = frozenset({Token, Role, AuthMethod, BindingRule})
 """The types for which ``lost_effects`` can find something."""
 
 
 class Soundness:
-    """Checks the records of one file, in their order. It remembers the names of nodes, services and sessions, but no key."""
+    """Validates the records of one file, in their order. It remembers the names of nodes, services and sessions, but no keys."""
 
     def __init__(self) -> None:
         self._nodes: set[str] = set()
@@ -46,28 +48,28 @@ class Soundness:
         self._framed: tuple[Record, command_pb2.StateFrame] | None = None
 
     def frame_of(self, record: Record) -> command_pb2.StateFrame:
-        """The frame of a record. The last one is kept, because a restore needs it right after the check."""
+        """Returns the record's protobuf frame. The last one is cached, because a restore needs it right after validation."""
         if self._framed is None or self._framed[0] is not record:
             self._framed = record, to_frame(record)
         return self._framed[1]
 
     def reuse_frame(self, record: Record, frame: command_pb2.StateFrame) -> None:
-        """Keeps the frame that a small service or check was decoded from, so that the record is not converted back. A check definition
+        """Caches the frame that a small service or check was decoded from, so that the record is not converted back. A check definition
         is always converted, because its durations can overflow."""
         if type(record) is PlacedService or (type(record) is Check and record.definition is NO_DEFINITION):
-            frame.DiscardUnknownFields()  # a newer server would apply them, and reach another state
+            frame.DiscardUnknownFields()  # a newer server would apply them, and its state would diverge
             self._framed = record, frame
 
     def has_session(self, session_id: str) -> bool:
         return session_id in self._sessions
 
     def missing_auth_methods(self) -> list[str]:
-        """The auth methods that binding rules name, and that have not come."""
+        """Returns the auth methods that binding rules refer to, but that were not in the file."""
         return sorted(self._bound_methods - self._methods)
 
     def check(self, record: Record) -> None:
         """Raises ``BadRequest`` with the reason if the record cannot be restored."""
-        if isinstance(record, KeyValue):  # most records are keys, so they take the shortest way
+        if isinstance(record, KeyValue):  # most records are keys, so they take the fast path
             self.check_keys((record,))
         elif isinstance(record, DeletedKey):
             _require(len(record.key) <= MAX_KEY_BYTES, "its name is too long")
@@ -145,7 +147,7 @@ class Soundness:
 
 
 def lost_effects(record: Record) -> Iterator[str]:
-    """What a record that can be restored does not do here."""
+    """Yields a description of each effect that a restorable record had in Consul, but does not have in rostra."""
     match record:
         case Token() | Role():
             for templated in record.templated_policies:

@@ -1,5 +1,8 @@
-"""Finds the backup that a person names, and opens its seal. Everything here blocks. Errors are ``BadRequest``, and ``BadSnapshot`` for a
-corrupt seal."""
+"""Opens the backup that an operator names, and decrypts it if it is encrypted ("sealed").
+
+The source is a file or an S3 object, or else a destination (a directory or an S3 prefix), in which case its newest backup is chosen. Every
+function blocks. Errors are ``BadRequest``, or ``BadSnapshot`` for a corrupt encrypted file.
+"""
 
 from __future__ import annotations
 
@@ -36,15 +39,16 @@ KEY_VARIABLE: Final = "ROSTRA_BACKUP_KEY_FILE"
 PART_BYTES: Final = 128 * 1024
 MAX_KEY_FILE_BYTES: Final = 1 << 20
 AHEAD_S: Final = 86400
-"""A backup whose time is further ahead than this is from a wrong clock."""
+"""A backup whose time is further in the future than this comes from a wrong clock."""
 MAX_SERVERS: Final = 32
-"""Of each cluster, the files of so many servers are opened: those that have saved last."""
+"""The maximum number of servers per cluster whose files are opened. Those that saved most recently are chosen."""
 _CLUSTER: Final = re.compile(r".+?(?:-20[0-9]{2}[01][0-9][0-3][0-9](?:-.*?)??)?-([0-9a-f]{8})-")
 """Finds the cluster in ``DATACENTER-CLUSTER-SERVER-``. A date, as in ``prod-20240101``, counts only if no other ID follows."""
 
 
 class StoredBackup(NamedTuple):
-    """A file as it is stored. A pipe has no ``size``. ``notes`` name the files of the place that were passed over."""
+    """A backup as it is stored, possibly encrypted. A pipe has no ``size``. ``notes`` name the other files at the destination that were
+    skipped."""
 
     name: str
     parts: Iterator[bytes]
@@ -54,7 +58,8 @@ class StoredBackup(NamedTuple):
 
 @contextmanager
 def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator[bytes]]]:
-    """The path or URL of the backup from which a cluster can begin, and the parts of the plain file. Logs what is passed over."""
+    """Opens a backup from which a cluster can be bootstrapped. Yields its path or URL, and its decrypted content in parts. Logs the files
+    that were skipped."""
     keys = Keys(key_file)
     with open_stored(source, keys, needs_secrets=True) as stored:
         for note in stored.notes:
@@ -65,7 +70,8 @@ def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator
 
 @contextmanager
 def open_stored(source: str, keys: Keys, *, needs_secrets: bool = False) -> Iterator[StoredBackup]:
-    """``source`` is a path or ``s3://BUCKET/KEY``. A directory or a prefix stands for its newest backup (``newest.choose``)."""
+    """Opens a backup without decrypting it. ``source`` is a path or ``s3://BUCKET/KEY``. A directory or a prefix means its newest backup
+    (``newest.choose``)."""
     with _explained(f"Error opening snapshot file: open {source}"):
         name, notes, file, size = _open(source, keys, needs_secrets=needs_secrets)
     with closing(file):
@@ -87,25 +93,25 @@ def parts_of(file: IO[bytes], name: str) -> Iterator[bytes]:
 
 
 def size_of(file: IO[bytes]) -> int | None:
-    """How much is left to read; None for a pipe."""
+    """Returns the number of bytes left to read, or None for a pipe."""
     status = os.fstat(file.fileno())
     return status.st_size - file.tell() if stat.S_ISREG(status.st_mode) else None
 
 
 def peek_seal(parts: Iterator[bytes]) -> tuple[Iterator[bytes], bool]:
-    """All the parts again, and whether the file is sealed."""
+    """Peeks at the start of a file. Returns an iterator over all of its parts, and whether the file is encrypted."""
     head = _head_of(parts)
     return chain([head] if head else [], parts), archive.is_sealed(head)
 
 
 def key_path(key_file: str) -> str:
-    """``key_file``, or else that of the environment; empty if there is none."""
+    """Returns ``key_file``, or else the path in ``KEY_VARIABLE``, or else an empty string."""
     return key_file or os.environ.get(KEY_VARIABLE, "")
 
 
 def read_keys(key_file: str) -> list[X25519PrivateKey]:
-    """The keys in a file of any usual encoding."""
-    from rostra.common.backup.seal import private_keys  # only a sealed file pays for it
+    """Returns the private keys in a key file, which may have any common text encoding."""
+    from rostra.common.backup.seal import private_keys  # imported only for an encrypted file
 
     if "AGE-SECRET-KEY-" in key_file.upper():
         raise BadRequest("Error reading the backup key: expected the path of a file, not the key itself")
@@ -114,7 +120,7 @@ def read_keys(key_file: str) -> list[X25519PrivateKey]:
 
 
 class Keys:
-    """The keys of ``key_path(key_file)``. The file is read when it is first needed, and only once: it may be a pipe."""
+    """The private keys in ``key_path(key_file)``. The file is read when it is first needed, and only once, because it may be a pipe."""
 
     def __init__(self, key_file: str) -> None:
         self.path = key_path(key_file)
@@ -122,14 +128,14 @@ class Keys:
         self._lock = threading.Lock()
 
     def load(self) -> list[X25519PrivateKey]:
-        """Empty without a file."""
+        """Returns the keys, or an empty list if no key file is configured."""
         with self._lock:
             if self.path and not self._keys:
                 self._keys = read_keys(self.path)
             return self._keys
 
     def unsealed(self, name: str, parts: Iterator[bytes]) -> Iterator[bytes]:
-        """The plain file in a sealed one. The call itself finds a missing or wrong key."""
+        """Returns an iterator over the decrypted file. The call itself raises ``WrongKey`` for a missing or wrong key."""
         from rostra.common.backup.seal import WrongKey, recipient_of, unseal
 
         if not (keys := self.load()):
@@ -141,7 +147,8 @@ class Keys:
 
 
 def list_backups(source: str, key_file: str = "") -> list[Candidate]:
-    """The backups in a directory or below ``s3://BUCKET/PREFIX``, the oldest first. Only files whose names say nothing are opened."""
+    """Returns the backups in a directory or below ``s3://BUCKET/PREFIX``, the oldest first. Files with the name of a scheduled backup are
+    not opened."""
     with _explained(f"Error listing {source}"):
         place = _bucket(source) or Directory(Path(source))
         files = _visible(place)
@@ -152,7 +159,7 @@ def list_backups(source: str, key_file: str = "") -> list[Candidate]:
 
 
 def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequence[str], IO[bytes], int | None]:
-    """The name, the notes about other files, the open file and its size."""
+    """Resolves the source to one file. Returns its name, the notes about other files, the open file and its size."""
     place: Bucket | Directory
     if (bucket := _bucket(source)) is not None:
         prefix, _, name = source.rpartition("/")
@@ -163,7 +170,7 @@ def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequenc
             if above is None or not hasattr(refusal, "response"):
                 raise
             try:
-                return source, (), *above.read(name)  # an object needs only the right to get it
+                return source, (), *above.read(name)  # reading an object needs no permission to list
             except Exception:
                 raise refusal from None
         if not files and above is not None:
@@ -196,25 +203,26 @@ def _bucket(source: str) -> Bucket | None:
 
 
 def _visible(place: Directory | Bucket) -> list[Stored]:
-    """A file that is still being written has a hidden name."""
+    """Returns the files whose names are not hidden. A file that is still being written has a hidden name."""
     files = [*place.files(), *(place.broken_links() if isinstance(place, Directory) else ())]
     return [each for each in files if each.name and not each.name.startswith(".")]
 
 
 def _scheduled(name: str) -> tuple[str, str, int] | None:
-    """The cluster, the prefix of the server and the time in the name of a scheduled backup."""
+    """Returns the cluster, the server's prefix and the time in the name of a scheduled backup, or None for any other name."""
     return (found[1], *named) if (named := prefix_and_time(name)) and (found := _CLUSTER.match(named[0])) else None
 
 
 def _by_name(place: Directory | Bucket, file: Stored) -> Candidate | None:
-    """What the name of a scheduled backup says; None for any other file."""
+    """Returns what the name of a scheduled backup says about it, or None for any other file."""
     if (named := _scheduled(file.name)) is None:
         return None
     return Candidate(place.where(file.name), file.size, named[2], file.name.endswith(SEALED_ENDING), named[0])
 
 
 def _worth_opening(files: Sequence[Stored]) -> list[Stored]:
-    """All files whose names say nothing, and the last scheduled one of each server. One from a wrong clock does not hide the others."""
+    """Returns the last scheduled backup of each server, and all files with other names. A backup with a time in the future does not hide
+    the earlier ones."""
     now_s, others = time.time(), []
     last: defaultdict[str, dict[tuple[str, bool, bool], tuple[int, Stored]]] = defaultdict(dict)
     for each in files:
@@ -235,11 +243,11 @@ def _before_unreadable(place: Directory | Bucket, files: Sequence[Stored], opene
 
 
 def _described(place: Directory | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:
-    """Reads the start of each file. Leaves out only those whose start shows that they are no backups."""
+    """Reads the start of each file, and returns the candidates. Omits only files whose start shows that they are not backups."""
     describe = partial(_describe, place, keys)
     if isinstance(place, Directory):
         return list(filter(None, map(describe, files)))
-    from concurrent.futures import ThreadPoolExecutor  # only a bucket pays for it
+    from concurrent.futures import ThreadPoolExecutor  # imported only for a bucket
 
     with ThreadPoolExecutor(CONNECTIONS, "backup") as pool:
         return list(filter(None, pool.map(describe, files)))
@@ -250,14 +258,14 @@ def _describe(place: Directory | Bucket, keys: Keys, file: Stored) -> Candidate 
     with closing(place.start_of(file)) as start:
         try:
             head = _head_of(start)
-        except Exception as error:  # also those of botocore
+        except Exception as error:  # including botocore's errors
             return found._replace(problem=_reason(error), is_other=is_log_or_marker(file.name))
         if not (may_be_backup(head) or file.name.endswith((ENDING, SEALED_ENDING))):
             return None
         parts, is_sealed = chain([head], start), archive.is_sealed(head)
         found = found._replace(is_sealed=is_sealed)
         if is_sealed:
-            keys.load()  # a bad key file is no problem of this backup
+            keys.load()  # raises here, so that a bad key file is not blamed on this backup
         try:
             meta = description_in(keys.unsealed("it", parts) if is_sealed else parts)
         except BadSnapshot as error:
@@ -268,7 +276,7 @@ def _describe(place: Directory | Bucket, keys: Keys, file: Stored) -> Candidate 
 
 
 def _is_other(place: Directory | Bucket, keys: Keys, file: Stored, head: bytes) -> bool:
-    """Whether a file without a valid description belongs to another program. ``head`` is its start."""
+    """Whether a file without valid metadata belongs to another program. ``head`` is its start."""
     if file.name.endswith((ENDING, SEALED_ENDING)):
         return False
     is_sealed = archive.is_sealed(head)
@@ -277,12 +285,12 @@ def _is_other(place: Directory | Bucket, keys: Keys, file: Stored, head: bytes) 
     with closing(place.start_of(file)) as parts:
         try:
             return is_other_archive(file.name, keys.unsealed("it", parts) if is_sealed else parts)
-        except Exception:  # also those of botocore; the caller reports the file as unreadable
+        except Exception:  # including botocore's errors; the caller reports the file as unreadable
             return False
 
 
 def _head_of(parts: Iterator[bytes]) -> bytes:
-    """Takes the first parts: at least ``HEAD_BYTES``, unless the file is shorter."""
+    """Reads and joins the first parts: at least ``HEAD_BYTES``, unless the file is shorter."""
     head = b""
     while len(head) < archive.HEAD_BYTES and (part := next(parts, None)) is not None:
         head += part

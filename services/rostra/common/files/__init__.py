@@ -1,7 +1,7 @@
 """Writes and locks files.
 
-``durable``        writes files that survive a power failure; ``locks`` locks their directory
-``disk_threads``   threads for work on files; ``late_writes`` keeps the last write of each file for them
-``memory_files``   files for secrets, which are in no directory
-``shared_directory``  where rostra's files are in a data directory of Consul
+``durable``           writes files that survive a power failure; ``locks`` locks their directory
+``disk_threads``      threads for file I/O; ``late_writes`` queues the latest write of each file for them
+``memory_files``      in-memory files for secrets
+``shared_directory``  locates rostra's files in a data directory that Consul has used
 """

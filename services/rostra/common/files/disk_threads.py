@@ -1,6 +1,6 @@
-"""Threads for work on files, which hangs for as long as a disk does.
+"""A thread pool for file I/O, which can block for as long as a disk hangs.
 
-``asyncio.to_thread`` is for computing only: its few threads are shared, and the process cannot exit while one of them hangs.
+``asyncio.to_thread`` is used only for computation: its few threads are shared, and the process cannot exit while one of them hangs.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 MAX_THREADS: Final = 64
-"""More than the parts of an agent that use files, so that a disk which hangs leaves threads for the other disks."""
+"""This exceeds the number of components of an agent that use files, so that a hanging disk leaves threads for the other disks."""
 
 
 class DiskThreads(Executor):
-    """Runs calls in order of arrival, in at most ``limit`` threads. They do not delay the exit. One stays while there is no work."""
+    """Runs calls in order of arrival, in at most ``limit`` daemon threads, which do not delay process exit. One idle thread is kept."""
 
     def __init__(self, limit: int, name: str) -> None:
         self._free = limit
@@ -45,7 +45,7 @@ class DiskThreads(Executor):
         return result
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Lets the threads end after the last call. It neither waits nor cancels."""
+        """Lets the threads exit after the last call. It neither waits nor cancels."""
         with self._news:
             self._is_closed = True
             self._has_idle = False
@@ -56,7 +56,7 @@ class DiskThreads(Executor):
             pass
 
     def _run_next(self) -> bool:
-        """Returns False if this thread is no longer needed."""
+        """Runs the next call. Returns False if this thread is no longer needed."""
         with self._news:
             while not self._calls:
                 if self._has_idle or self._is_closed:
@@ -77,5 +77,5 @@ THREADS: Final = DiskThreads(MAX_THREADS, "disk")
 
 
 def on_disk(work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
-    """Calls ``work``, which uses files, in a thread."""
+    """Runs the file I/O in ``work`` in a disk thread, and returns a future for its result."""
     return asyncio.get_running_loop().run_in_executor(THREADS, contextvars.copy_context().run, partial(work, *args, **kwargs))

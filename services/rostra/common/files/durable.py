@@ -16,14 +16,14 @@ def make_directory(path: Path) -> None:
     missing = [each for each in (path, *path.parents) if not each.exists()]
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     for each in reversed(missing):
-        with contextlib.suppress(PermissionError):  # a user may be allowed to create a directory in a directory that the user cannot read
+        with contextlib.suppress(PermissionError):  # the parent may be writable but not readable
             sync_directory(each.parent)
 
 
 @contextlib.contextmanager
 def changing_directory(path: Path) -> Iterator[None]:
-    """Makes the names that the block creates, renames or removes in the directory durable, if the file system supports that. The directory
-    is opened first, so that a process without a free descriptor changes nothing."""
+    """Syncs the directory after the block, so that the names which the block creates, renames or removes are durable, if the file system
+    supports that. The directory is opened first, so that a process without a free descriptor changes nothing."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         yield

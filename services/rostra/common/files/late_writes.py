@@ -1,4 +1,5 @@
-"""Writes small files in a thread, such as those of heartbeats. The last write of each file wins."""
+"""Writes small files in a background thread, such as the states of TTL checks. If several writes of a file are pending, only the last one
+is performed."""
 
 from __future__ import annotations
 
@@ -9,21 +10,21 @@ from typing import Final
 from rostra.common.files.disk_threads import on_disk
 
 PATIENCE_S: Final = 0.5
-"""A disk that takes longer for writes without fsync is stalled, and no caller waits for it."""
+"""A disk that takes longer than this for writes without fsync counts as stalled, and callers stop waiting for it."""
 
 Write = Callable[[], None]
-"""Writes or removes one file, and handles its own errors."""
+"""A function that writes or removes one file, and handles its own errors."""
 Schedule = Callable[[Hashable, Write], None]
-"""Takes the name of a file and a write of it."""
+"""A function that schedules a ``Write``, given a key that identifies the file."""
 
 
 def at_once(file: Hashable, write: Write) -> None:
-    """The ``Schedule`` for programs that may wait."""
+    """Performs the write synchronously. This is the ``Schedule`` for callers that may block."""
     write()
 
 
 class LateWrites:
-    """Writes one batch at a time. While the disk hangs, it keeps one write for each file."""
+    """Performs the pending writes, one batch at a time. While the disk hangs, it keeps only the latest write for each file."""
 
     def __init__(self) -> None:
         self._next: dict[Hashable, Write] = {}
@@ -36,7 +37,7 @@ class LateWrites:
             self._start_batch()
 
     async def settle(self) -> None:
-        """Waits for the writes so far, unless the disk is stalled."""
+        """Waits for the writes scheduled so far, unless the disk is stalled."""
         for _ in range(2 if self._next else 1):
             if (batch := self._batch) is not None and not self._is_stalled:
                 await asyncio.wait([batch], timeout=PATIENCE_S)

@@ -1,4 +1,4 @@
-"""Locks a directory for one process. The system releases the lock when the process ends, even if it is killed (flock(2))."""
+"""Locks a directory for one process. The system releases the lock when the process exits, even if it is killed (flock(2))."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ _WITHOUT_LOCKS: Final = frozenset({errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP,
 
 def lock_file(path: Path, *, is_shared: bool = False) -> int:
     """Locks the file, which is created if it does not exist, and returns the descriptor that holds the lock. Raises ``Taken`` if another
-    process has the lock. On a file system without locks, logs a warning and locks nothing. Many can have a lock that ``is_shared``."""
+    process has the lock. With ``is_shared``, several processes can hold it. On a file system without locks, logs a warning and locks
+    nothing."""
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(descriptor, (fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)

@@ -1,4 +1,4 @@
-"""Files in memory: for hints, and for secrets that a library reads only from a path."""
+"""In-memory files: for memory that processes share (hints), and for secrets that a library can read only from a path."""
 
 from __future__ import annotations
 
@@ -24,8 +24,11 @@ def memory_file(content: bytes) -> Iterator[str]:
 
 
 def open_in_memory() -> IO[bytes]:
-    """Opens a file that has no name and is on no disk. Raises ``OSError``. A Python that was built for a glibc before 2.27, as that of
-    conda-forge, has no ``memfd_create``. A filter of system calls may refuse it."""
+    """Opens a file that has no name and is on no disk. Raises ``OSError``.
+
+    Falls back to ``/dev/shm``: a Python that was built for a glibc before 2.27, like conda-forge's, has no ``memfd_create``, and a system
+    call filter may refuse it.
+    """
     with contextlib.suppress(AttributeError, OSError):
         return open(os.memfd_create("rostra"), "wb")
     import tempfile
@@ -34,7 +37,7 @@ def open_in_memory() -> IO[bytes]:
 
 
 def _unnamed_file() -> IO[bytes]:
-    """The directory for temporary files is the last choice, because it may be on a disk."""
+    """Opens a file without a name. The temporary directory is the last resort, because it may be on a disk."""
     with contextlib.suppress(OSError):
         return open_in_memory()
     import tempfile

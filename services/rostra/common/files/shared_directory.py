@@ -1,7 +1,7 @@
-"""Where rostra's files are in a data directory that a Consul agent has used.
+"""Locates rostra's files in a data directory that a Consul agent has used.
 
 Both programs have the files ``node-id``, ``acl-tokens.json``, ``acl-bootstrap-reset`` and ``raft/peers.json``, and change or remove them.
-So rostra keeps all of its files in a directory of its own, and Consul can start on the data directory again.
+rostra therefore keeps all of its files in a subdirectory, so that Consul can start on the data directory again.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ _ROLES: Final = ("gossip", "consensus", "local")
 
 
 def own_directory(data_dir: str) -> str:
-    """Returns the directory for rostra's files: ``data_dir``, or ``OWN`` in it if it is or was Consul's. A directory that has rostra's
-    files beside Consul's stays as it is, because version 0.2.0 used it in this way."""
+    """Returns the directory for rostra's files: ``data_dir``, or the subdirectory ``OWN`` if Consul has used ``data_dir``. If rostra's
+    files are already beside Consul's, they stay there, because version 0.2.0 used that layout."""
     own = os.path.join(data_dir, OWN)
     if os.path.isdir(own):
         return own

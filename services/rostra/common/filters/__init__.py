@@ -3,7 +3,7 @@
 ``expressions``  compiles an expression to a predicate
 ``selectors``    the fields of each type of record
 ``logins``       the fields of a verified identity, for binding rules
-``access``       the fields of the records of access control
+``access``       the fields of ACL records
 ``events``       the filters of user events
 """
 

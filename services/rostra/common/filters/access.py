@@ -1,4 +1,4 @@
-"""The fields of the records of access control, for ``?filter=``. Consul ignores it on these lists."""
+"""The fields of ACL records that ``?filter=`` can select. Consul ignores the filter on these lists."""
 
 from __future__ import annotations
 

@@ -31,8 +31,11 @@ def check_event(event: Event) -> None:
 
 
 def matches(event: Event, node: str, services: Iterable[Service]) -> Iterator[bool]:
-    """An agent on ``node`` with these services keeps the event if any of the values is true. Each value takes one comparison, so that the
-    caller can let other tasks run in between: a stranger's expression may take milliseconds for each. Raises ``PatternError``."""
+    """Yields booleans, of which at least one is true if an agent on ``node`` with these services keeps the event. Raises ``PatternError``.
+
+    Each value takes one comparison, so that the caller can let other tasks run in between. An untrusted expression may take milliseconds
+    for each.
+    """
     if not _matches(event.node_filter, node):
         return
     yield not event.service_filter

@@ -202,7 +202,8 @@ class _Parser:
         return self._doubtful(test)
 
     def _doubtful(self, test: Predicate) -> Predicate:
-        """Gives the result that speaks against the whole expression if a value is unknown, or too long for a pattern."""
+        """Wraps a test for the case that a value is unknown, or too long for a pattern. The test then returns the result that counts
+        against the whole expression: False, or True under an odd number of ``not``."""
         result = self._negations % 2 == 1
 
         def decide(record: Any) -> bool:

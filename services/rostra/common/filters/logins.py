@@ -1,4 +1,4 @@
-"""The fields of the identity that a login has verified, for the selectors of binding rules
+"""The fields of a verified login identity that the selector of a binding rule can use
 (https://developer.hashicorp.com/consul/docs/security/acl/auth-methods#binding-rules).
 
 The keys of ``value`` and ``list`` are not checked against the auth method, as in Consul. A value that is absent equals no text, not even
@@ -19,8 +19,8 @@ Identity: TypeAlias = Mapping[str, Mapping[str, Any]]
 
 
 class MappedClaims(Mapping[str, Any]):
-    """Claims by the names that rules know them by. ``unknown`` has the reason for each name whose claim cannot be read. Such a claim is
-    neither present nor absent: each question that depends on it raises ``UnknownValue``."""
+    """Token claims, by the names that binding rules use. ``unknown`` has the reason for each claim that cannot be read. Such a claim is
+    neither present nor absent: any lookup that depends on it raises ``UnknownValue``."""
 
     def __init__(self, known: Mapping[str, Any], unknown: Mapping[str, str]) -> None:
         self._known = known

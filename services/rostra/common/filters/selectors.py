@@ -17,7 +17,7 @@ Get: TypeAlias = Callable[[Any], Any]
 
 
 class UnknownValue(RostraError):
-    """A getter cannot tell the value of its field, nor whether there is one."""
+    """A getter cannot determine the value of its field, nor whether there is one."""
 
 
 class FieldKind(enum.Enum):
@@ -33,7 +33,8 @@ class FieldKind(enum.Enum):
 
 
 class Field(Struct, frozen=True):
-    """One field. ``inner`` is the schema of a record, or of each item of a map or list. A map without it has ``items``."""
+    """One selectable field. ``inner`` is the schema of a nested record, or of each item of a map or list. For a map without ``inner``,
+    ``items`` is the kind of its values."""
 
     kind: FieldKind
     get: Get
@@ -44,7 +45,8 @@ class Field(Struct, frozen=True):
 class Schema(Struct, frozen=True, eq=False):
     """The fields of one type of record. Schemas are compared by identity.
 
-    ``has_unknowns``: getters may raise ``UnknownValue``. A record then matches only if it does whatever the result of those comparisons is.
+    With ``has_unknowns``, getters may raise ``UnknownValue``. A record then matches only if it would match regardless of the result of
+    those comparisons.
     """
 
     fields: Mapping[str, Field]
@@ -120,7 +122,7 @@ def _record(path: str, inner: Schema) -> Field:
 
 
 def _in_json(**fields: FieldKind | Schema | list[Schema]) -> Schema:
-    """The schema of a JSON object, which leaves out fields without a value. A list stands for a list of records."""
+    """Returns the schema of a JSON object that omits fields without a value. A list argument stands for a list of records."""
 
     def field(name: str, kind: FieldKind | Schema | list[Schema]) -> Field:
         if isinstance(kind, Schema):

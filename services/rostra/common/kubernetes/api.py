@@ -1,6 +1,7 @@
-"""Lists and watches of the API of Kubernetes (https://kubernetes.io/docs/reference/using-api/api-concepts/).
+"""A minimal client that gets, lists and watches objects in the Kubernetes API
+(https://kubernetes.io/docs/reference/using-api/api-concepts/).
 
-Each request has a connection of its own. Failures are ``Unavailable`` or ``OSError``.
+Each request uses its own connection. Failures raise ``Unavailable`` or ``OSError``.
 """
 
 from __future__ import annotations
@@ -25,14 +26,14 @@ T = TypeVar("T")
 
 ITEMS_PER_REQUEST: Final = 100
 MAX_BYTES: Final = 64 << 20
-"""Of one page or one event."""
+"""The maximum size of one page or one event."""
 TIMEOUT_S: Final = 20.0
 WATCH_S: Final = 40
-"""The server ends a watch after this time. So a connection that has died silently is noticed ``TIMEOUT_S`` later."""
+"""The time after which the API server closes a watch. A connection that has died silently is thus noticed ``TIMEOUT_S`` later."""
 
 
 class Expired(Unavailable):
-    """Status 410: the server no longer has the version at which a watch or a list was to go on."""
+    """Status 410: the API server no longer has the resource version from which a watch or a list should continue."""
 
 
 class _Version(Struct, rename={"version": "resourceVersion", "rest": "continue"}):
@@ -60,7 +61,7 @@ class _Status(Struct):
 
 
 class Api:
-    """``kubeconfig`` is a file; empty: the service account of the pod."""
+    """The client. ``kubeconfig`` is the path of a kubeconfig; if it is empty, the pod's service account is used."""
 
     def __init__(self, kubeconfig: str) -> None:
         self._kubeconfig = kubeconfig
@@ -71,7 +72,7 @@ class Api:
         return _decoded(await self._get(path, {}, timeout_s), kind)
 
     async def pages(self, path: str, query: Mapping[str, str], kind: type[T]) -> AsyncIterator[tuple[Sequence[T], str]]:
-        """Yields the items of each page, with the version of the list."""
+        """Yields the items of each page, with the resource version of the list."""
         rest = ""
         while True:
             body = await self._get(path, {**query, "limit": str(ITEMS_PER_REQUEST), "continue": rest}, TIMEOUT_S)
@@ -81,8 +82,8 @@ class Api:
                 return
 
     async def watch(self, path: str, query: Mapping[str, str], kind: type[T], version: str, take: Callable[[T, bool], None]) -> str:
-        """Calls ``take(item, exists)`` for each change after ``version``, until the server ends the watch. Returns the version at which
-        the next watch goes on."""
+        """Calls the callback with ``(item, exists)`` for each change after ``version``, until the server closes the watch. Returns the
+        version from which the next watch continues."""
 
         def take_line(line: bytes) -> None:
             nonlocal version
@@ -98,7 +99,7 @@ class Api:
         return version
 
     async def _get(self, path: str, query: Mapping[str, str], timeout_s: float, lines: _Lines | None = None) -> bytes:
-        # Files are read for each request, because their tokens are replaced. What a plugin gave is kept until it fails.
+        # Files are read for each request, because their tokens are rotated. A plugin's credentials are cached until a request fails.
         kept, self._kept = self._kept, None
         access = kept or await on_disk(read_access, self._kubeconfig)
         route = HttpRoute(http_url(access.server, "the server of the cluster"), access.proxy)
@@ -118,14 +119,15 @@ class Api:
             raise _refusal(_Status(response.status, status.message))
         if lines is not None and lines.error is not None:
             raise lines.error
-        if lines is None and not response.is_complete:  # a load balancer cuts a quiet watch, which then resumes
+        if lines is None and not response.is_complete:  # a load balancer may close an idle watch, which then resumes
             raise Unavailable(f"the answer of Kubernetes was cut off after {response.tail.total} bytes")
         self._kept = access if access.is_from_plugin else None
         return response.tail.data
 
 
 class _Lines(Tail):
-    """Passes on each line of a body. The parser of the body stops at an exception, but drops it; so it is kept in ``error``."""
+    """Calls a callback for each line of a response body. The body parser stops at an exception but discards it, so the exception is stored
+    in ``error``."""
 
     def __init__(self, take: Callable[[bytes], None]) -> None:
         super().__init__(0)

@@ -1,5 +1,8 @@
-"""How to reach the API of Kubernetes: with the service account of the pod, or by the current context of a kubeconfig
-(https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/). No message has a part of the file, which holds secrets."""
+"""Finds the address and credentials for the Kubernetes API, from the pod's service account or from the current context of a kubeconfig
+(https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/).
+
+Error messages never quote the file, because it holds secrets.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,8 @@ PLUGIN_TIMEOUT_S: Final = 30.0
 
 
 class Access(NamedTuple):
-    """``token`` is empty if ``tls`` has a certificate instead. ``server_name`` and ``proxy`` are empty unless a kubeconfig has them."""
+    """The address and credentials for the API. ``token`` is empty if ``tls`` has a client certificate instead. ``server_name`` and
+    ``proxy`` are empty unless a kubeconfig sets them."""
 
     server: str
     tls: ssl.SSLContext
@@ -36,7 +40,7 @@ class Access(NamedTuple):
 
 
 def read_access(kubeconfig: str) -> Access:
-    """Reads the file, or without one the service account. It blocks. Raises ``Unavailable`` or ``OSError``."""
+    """Reads the kubeconfig, or the pod's service account if the path is empty. Blocks. Raises ``Unavailable`` or ``OSError``."""
     try:
         return _from_file(kubeconfig) if kubeconfig else _in_pod()
     except (AttributeError, LookupError, TypeError, ValueError, RuntimeError) as error:
@@ -102,14 +106,14 @@ def _token(text: str) -> str:
 
 
 def _show(tls: ssl.SSLContext, certificate: str, key: str) -> None:
-    """OpenSSL takes a key only from a file. This file is in memory."""
+    """Loads the certificate and key through in-memory files, because OpenSSL reads a key only from a file."""
     both = f"{certificate}\n{key}".encode()
     with memory_file(both) as chain_path, memory_file(both) as key_path:
         tls.load_cert_chain(chain_path, key_path, password="")
 
 
 def _cluster_info(cluster: Mapping[str, Any], authorities: str) -> Mapping[str, Any]:
-    """The cluster as a plugin gets it (https://kubernetes.io/docs/reference/config-api/client-authentication.v1/)."""
+    """Returns the cluster info for a plugin (https://kubernetes.io/docs/reference/config-api/client-authentication.v1/)."""
     info = {key: cluster.get(key) for key in ("server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression")}
     extensions = {each["name"]: each.get("extension") for each in cluster.get("extensions") or ()}
     info["certificate-authority-data"] = b64encode(authorities.encode()).decode()
@@ -118,7 +122,7 @@ def _cluster_info(cluster: Mapping[str, Any], authorities: str) -> Mapping[str, 
 
 
 def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], directory: Path) -> Mapping[str, str]:
-    """Runs a credential plugin, as the files of EKS, GKE and AKS have one
+    """Runs a credential plugin, as used by the kubeconfigs of EKS, GKE and AKS, and returns its credentials
     (https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins)."""
     program = str(directory.absolute() / plugin["command"]) if "/" in plugin["command"] else plugin["command"]
     spec = {"interactive": False, **({"cluster": cluster} if plugin.get("provideClusterInfo") else {})}

@@ -1,4 +1,5 @@
-"""Tells a pod that is stopped permanently from one that restarts. Kubernetes sends both the same signal."""
+"""Determines whether a server's pod is being removed permanently by a scale-down, or only restarted. Kubernetes sends the same signal in
+both cases."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from rostra.errors import Unavailable
 log = logging.getLogger("rostra.agent")
 
 TIMEOUT_S: Final = 5.0
-"""A small part of the pod's grace period, in which the server must also leave."""
+"""The timeout of an API request. It is a small part of the pod's grace period, in which the server must also leave the cluster."""
 
 
 class _Ordinals(Struct, frozen=True):
@@ -33,7 +34,8 @@ class _Scale(Struct):
 
 
 async def is_scaled_away(kubeconfig: str, stateful_set: str, pod: str) -> bool:
-    """Whether the StatefulSet ``NAMESPACE/NAME`` goes on without this pod. False if that is unknown, or if it stops all its pods."""
+    """Whether the StatefulSet ``NAMESPACE/NAME`` has been scaled down so that it excludes this pod. False if that is unknown, or if it is
+    scaled to 0."""
     namespace, _, name = stateful_set.partition("/")
     path = f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}"
     try:
@@ -42,7 +44,7 @@ async def is_scaled_away(kubeconfig: str, stateful_set: str, pod: str) -> bool:
     except (Unavailable, OSError) as error:
         log.warning("the replicas of the StatefulSet are unknown, so this server keeps its vote", extra={"reason": error})
         return False
-    with suppress(Unavailable, OSError):  # the chart counts from 0, so its Role allows only the scale
+    with suppress(Unavailable, OSError):  # the Helm chart counts from 0, so its Role may read only the scale
         scale = await api.read(path, _Scale, TIMEOUT_S)
     position = int(pod.rpartition("-")[2]) - scale.spec.ordinals.start
     return scale.spec.replicas > 0 and position not in range(scale.spec.replicas)

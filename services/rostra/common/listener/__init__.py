@@ -1,16 +1,16 @@
 """The server side of gRPC: listeners, and the rules that they apply to each call.
 
-``grpc_listener``               listeners that serve them on ports and unix sockets
+``grpc_listener``       serves gRPC methods on ports and unix sockets
 ``who_may_call``        who may call each method at each kind of listener; ``gate`` enforces it
 ``intake``              limits the requests that a port reads before it has authorized them; ``intake_turns`` is its queue
 ``link_rules``          the methods and fields that may cross a link between clusters
 ``addressee``           refuses a call that is meant for another node or role
 ``failed_logins``       limits the rate of failed logins
-``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a listener
-``write_queue``         refuses the writes of clients that exceed the capacity of the cluster
-``followed_calls``      takes ``x-request-id`` and ``traceparent`` from a call, and puts the ID into its response
+``rates``               the rate limits of the process; ``rated_methods`` applies them to the methods of a listener
+``write_queue``         refuses client writes that exceed the capacity of the cluster
+``followed_calls``      reads ``x-request-id`` and ``traceparent`` from a call, and returns the ID in its response
 ``forward``             serves methods of roles in other processes
 ``refused_peers``       logs peers that connect to the server port without speaking gRPC
-``closed_connections``  the connections that a gRPC server has closed
+``closed_connections``  finds the connections that a gRPC server has closed
 ``reflection``          describes the services of a listener
 """

@@ -1,5 +1,8 @@
-"""A call between roles names the role, the node and the cluster that it is meant for, and the listener of any other process refuses it
-(docs/design/processes.md#identity-checks). Calls without this metadata are served, and versions before 0.7 ignore it."""
+"""Guards against calls between roles that reach the wrong process (docs/design/processes.md#identity-checks).
+
+The caller adds metadata that names the role, node and cluster for which the call is meant, and the listener of any other process refuses
+the call. Calls without this metadata are served, and versions before 0.7 ignore it.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ class Addressee(msgspec.Struct, frozen=True, omit_defaults=True):
 
     role: str
     node_id: str = ""
-    """Empty: the role may belong to any node."""
+    """The node's ID. If it is empty, the role may belong to any node."""
     or_name: tuple[str, str] | None = None
     """The name and datacenter of a node that is accepted with any ID."""
 
@@ -38,9 +41,9 @@ class Recipient(msgspec.Struct, frozen=True):
     identity: Identity
     roles: tuple[str, ...]
     is_observer: bool = False
-    """An observer catalog serves the roles of any node."""
+    """Whether the process is an observer: a catalog that only follows the log. It serves the roles of any node."""
     cluster: Callable[[], str] = str
-    """Returns the start of the cluster ID. An empty one matches any."""
+    """Returns the prefix of the cluster ID. An empty prefix matches any cluster."""
 
     def accepts(self, metadata: Iterable[tuple[str, Any]]) -> bool:
         """Whether a call with this metadata is meant for this process."""
@@ -86,11 +89,11 @@ class AddressedChannel(TokenChannel):
 
     @property
     def refusal(self) -> str:
-        """Why the connector's channel has no secure connection; empty if no reason is known."""
+        """The reason why the connector's channel has no secure connection, or an empty string if none is known."""
         return getattr(self._channel, "refusal", "")
 
     def address_to(self, addressee: Addressee) -> None:
-        """Applies to all later calls, also those of existing stubs."""
+        """Sets the addressee for all later calls, including those of existing stubs."""
         self._metadata = ((ADDRESSEE_KEY, msgspec.json.encode(addressee)),)
 
     def _with_metadata(self, method: Any) -> Any:

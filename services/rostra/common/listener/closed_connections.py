@@ -1,9 +1,10 @@
-"""Finds the connections that a gRPC server has closed.
+"""Queries the Linux kernel for the connections that a gRPC server has closed, so that refused peers can be logged.
 
-gRPC closes a connection at the first byte that is not HTTP/2, or when TLS fails, and does not report it. A listener in front of gRPC could
-report it, but would copy every Raft message a second time. Linux keeps a closed connection for about a minute on the side that closed it
-first (RFC 9293, section 3.6.1). Between two gRPC peers, the client closes first. So the kernel knows the connections that the server closed
-because of an error (sock_diag(7)).
+gRPC closes a connection at the first byte that is not HTTP/2, or when TLS fails, and does not report it. A proxy in front of gRPC could
+report it, but would copy every Raft message a second time.
+
+Linux keeps a closed connection for about a minute on the side that closed it first (RFC 9293, section 3.6.1). Between two gRPC peers, the
+client closes first. The connections that the server closed first are therefore those with an error, and sock_diag(7) lists them.
 """
 
 from __future__ import annotations
@@ -41,9 +42,11 @@ class ClosedConnection(NamedTuple):
 
 
 def find_closed_connections(port: int, host: str = "") -> set[ClosedConnection]:
-    """The connections to this local TCP port that this side closed first, as far as the system remembers them. ``host`` is the IP address
-    of the listener: connections to another local address belong to another process. Blocks for some milliseconds. Raises ``OSError`` if the
-    system does not support the query: other systems than Linux, and some sandboxes."""
+    """Returns the connections to this local TCP port that this side closed first, as far as the kernel remembers them.
+
+    ``host`` is the IP address of the listener; connections to another local address belong to another process. Blocks for some
+    milliseconds. Raises ``OSError`` if the query is not supported, as on systems other than Linux and in some sandboxes.
+    """
     return _find(port, host, _CLOSED_FIRST)
 
 

@@ -1,8 +1,9 @@
-"""Limits the rate of failed logins, so that strangers cannot flood a server, or the systems that it asks.
+"""Limits the rate of failed logins, so that unauthenticated callers cannot flood a server, or the external systems that verify their
+credentials.
 
-Only the verification tells good credentials from bad ones, so the limit cannot refuse by the source alone. Each source has a token bucket.
-An attempt takes one token, and a success gives it back. If the bucket is empty, an attempt waits for its turn. Credentials that have failed
-before do not wait: they are refused, so a program that repeats them cannot keep others from their turn.
+Only the verification distinguishes good credentials from bad ones, so the limit cannot refuse by source alone. Each source has a token
+bucket. An attempt takes one token, and a success returns it. If the bucket is empty, the attempt queues for a token. Credentials that have
+failed before are refused instead of queued, so an application that repeats them cannot starve the others.
 """
 
 from __future__ import annotations
@@ -17,16 +18,16 @@ from typing import Final
 from rostra.errors import Busy, PermissionDenied
 
 MAX_WAIT_S: Final = 5.0
-"""Longest wait for a turn. The client of a login waits 10 s."""
+"""The longest wait for a token. The client of a login waits 10 s."""
 MAX_WAITING: Final = 1000
-"""Most attempts of one source that wait."""
+"""The maximum number of waiting attempts per source."""
 MAX_KEPT: Final = 10_000
-"""Most sources, and most failed credentials, that are remembered. Beyond this, the oldest are forgotten."""
+"""The maximum number of sources, and of failed credentials, that are remembered. Beyond this, the oldest are forgotten."""
 
 
 class FailureLimit:
-    """Permits each source ``burst`` failures at once, and ``rate`` in a second after that. Successes are not limited. ``refusal`` is the
-    text for attempts beyond the limit."""
+    """Allows each source a burst of ``burst`` failures, and then ``rate`` failures per second. Successes are not limited. ``refusal`` is
+    the error text for attempts beyond the limit."""
 
     def __init__(self, burst: int, rate: float, refusal: str = "too many failed logins from this address") -> None:
         self._burst = burst
@@ -38,8 +39,8 @@ class FailureLimit:
 
     @asynccontextmanager
     async def attempt(self, source: str, credentials: Hashable) -> AsyncIterator[None]:
-        """Surrounds a verification. Every exception in it is a failure, also a cancellation: the work was done. Raises ``Busy`` if the
-        attempt gets no turn."""
+        """Wraps one verification. Every exception in the block counts as a failure, even a cancellation, because the work was done. Raises
+        ``Busy`` if the attempt gets no token."""
         bucket = self._buckets[source] = self._buckets.get(source) or _Bucket(self._burst, self._rate)
         self._buckets.move_to_end(source)
         if len(self._buckets) > MAX_KEPT:
@@ -76,7 +77,7 @@ class _Bucket:
         return not self._waiting and self._take()
 
     async def wait_and_take(self) -> bool:
-        """False if the queue is full, or the time is up."""
+        """Waits for a token and takes it. Returns False if the queue is full, or the wait times out."""
         if self._waiting >= MAX_WAITING:
             return False
         self._waiting += 1

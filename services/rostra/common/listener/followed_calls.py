@@ -1,7 +1,7 @@
-"""Calls with ``x-request-id`` or ``traceparent`` at a listener (``rostra.common.tracing``).
+"""Traces the gRPC calls that arrive at a listener with ``x-request-id`` or ``traceparent`` (see ``rostra.common.tracing``).
 
-The ID of the response is in its trailing metadata. After initial metadata, the retry policy of a gRPC client would not repeat a failed
-call.
+The request ID is returned in the trailing metadata, because a gRPC client does not retry a failed call after it has received initial
+metadata.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ _OF_SERVER: Final = ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL"
 
 
 def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is_public: bool) -> grpc.RpcMethodHandler[Any, Any] | None:
-    """The handler for one call, if it is followed. At the public listener it is a step of the gateway, and may begin a trace."""
+    """Returns a tracing wrapper around the handler for one call, or None if the call is not traced. At the public listener, the call is a
+    span of the gateway, and may start a trace."""
     request_id = parent = state = ""
     for key, value in metadata:
         if key == ID_KEY:
@@ -66,7 +67,7 @@ def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is
 
 
 class _Answering:
-    """The context of a call, which adds the ID to its status."""
+    """Wraps the context of a call: adds the request ID to its trailing metadata, and records its error code."""
 
     def __init__(self, context: Any, request_id: str) -> None:
         self.error = ""

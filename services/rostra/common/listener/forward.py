@@ -1,6 +1,5 @@
-"""Serves methods of roles in other processes by forwarding the bytes. So the public listener of a node is complete, although its roles run
-in separate processes.
-"""
+"""Proxies gRPC methods to roles in other processes by forwarding their bytes. A node's public listener thus offers every method, even if
+its roles run in separate processes."""
 
 from __future__ import annotations
 
@@ -44,13 +43,15 @@ CONTRACTS: Final = (
     acl_pb2, acl_replication_pb2, agent_pb2, catalog_pb2, catalog_stream_pb2, console_pb2, event_pb2, gossip_pb2, keys_pb2, queries_pb2,
     maintenance_pb2, registration_pb2, secrets_pb2, sessions_pb2, snapshot_pb2, agentless_pb2, link_pb2,
 )  # fmt: skip
-"""Those of the roles whose services a process may forward."""
+"""The protobuf modules with the services that a process may forward."""
 SERVICES: Final = {name: service for contract in CONTRACTS for name, service in contract.DESCRIPTOR.services_by_name.items()}
 
 
 def forward(services: Iterable[str], channel: aio.Channel, limit_s: float = HOLD_S) -> Handlers:
-    """The methods of these services of ``rostra.v1``. The process behind ``channel`` answers them. Messages are not changed.
-    ``limit_s`` is the time limit of a single call that comes without one, in addition to the wait time of a blocking read."""
+    """Returns handlers that forward these services of ``rostra.v1``, unchanged, to the process behind ``channel``.
+
+    ``limit_s`` is the timeout of a unary call that arrives without one. The wait time of a blocking read is added to it.
+    """
     handlers = Handlers()
     for service in services:
         descriptor = SERVICES[service]
@@ -61,7 +62,7 @@ def forward(services: Iterable[str], channel: aio.Channel, limit_s: float = HOLD
 
 
 def readiness(services: Iterable[str], channel: aio.Channel) -> Readiness:
-    """Functions that ask the process behind ``channel`` whether each of these services is ready."""
+    """Returns a function for each service, which checks whether it is ready in the process behind ``channel``."""
 
     def asking(service: str) -> Callable[[], Awaitable[bool]]:
         async def ask() -> bool:
@@ -119,7 +120,8 @@ async def _unary(path: str, call: Any, request: bytes, context: Any, limit_s: fl
 
 
 def _take_stream_caller(context: Any) -> None:
-    """Takes over the token, and the client if an agent has named one. An agent's own stream must name none, or it would be rate limited."""
+    """Adopts the call's token, and its client address if an agent has named one. An agent's own stream must name no client, or it would be
+    rate limited."""
     take_token(context)
     client, agent = client_addresses()
     if agent:
@@ -140,5 +142,6 @@ async def _answers(call: Any, requests: Any, context: Any) -> AsyncGenerator[byt
 
 
 async def _pass_on(error: aio.AioRpcError, context: Any) -> None:
-    """Errors from a batch, from an older server or from the channel itself have no standard details yet."""
+    """Fails the call with the forwarded error. ``end_call`` adds the standard error details, which errors from a batch, from an older
+    server or from the channel itself lack."""
     await end_call(context, error.code(), error.details() or "", error.trailing_metadata() or ())

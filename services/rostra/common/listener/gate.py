@@ -1,4 +1,8 @@
-"""Enforces ``who_may_call`` in front of the methods of a listener, also forwarded ones. A refused request never reaches its method."""
+"""Authorizes the callers of a listener's gRPC methods, including forwarded ones. A refused request never reaches its method.
+
+The table in ``who_may_call`` has a row for each method. A row of the kind ``Only`` restricts the method to one kind of peer, such as a
+server, and may also admit tokens with a certain permission. This module enforces those rows.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ from rostra.errors import PermissionDenied, RostraError
 log = logging.getLogger("rostra.rpc")
 
 RECHECK_S: Final = 1.0
-"""A stream that is admitted only for now is judged again before a message, if this much time has passed."""
+"""A stream that was accepted provisionally is checked again before a message, if this much time has passed."""
 MAX_NAMED: Final = 16
 """Within an interval of ``LogLimit``, a listener logs the first refusal of each host, for this many hosts."""
 
@@ -35,16 +39,16 @@ _REFUSED = Counter(
 
 
 class Standing(enum.Enum):
-    """Whether a caller is the kind of process that a row names."""
+    """Whether a caller has proved that it is the kind of peer that a method requires."""
 
     NO = enum.auto()
     FOR_NOW = enum.auto()
-    """It has proved nothing, but no proof can be demanded at present."""
+    """Provisionally accepted: the caller has proved nothing, but no proof can be demanded currently, as during an upgrade."""
     YES = enum.auto()
 
 
 class TokenAuthorizer(Protocol):
-    """Judges the token that the present task acts for."""
+    """Checks the permissions of the token that the current task acts for."""
 
     @property
     def is_on(self) -> bool:
@@ -52,23 +56,24 @@ class TokenAuthorizer(Protocol):
         ...
 
     async def require(self, right: Right) -> None:
-        """Raises ``PermissionDenied`` if the token lacks the right, and ``Unavailable`` if that is not known."""
+        """Raises ``PermissionDenied`` if the token lacks the permission, and ``Unavailable`` if that cannot be determined."""
         ...
 
 
 class Judges(NamedTuple):
-    """What a listener needs for the rows of the kind ``Only``."""
+    """The checks with which a listener enforces the rows of the kind ``Only``."""
 
     standing: Callable[[Peer, Any], Awaitable[Standing]]
-    """Gets the context of the call."""
+    """Determines from the context of a call whether the caller is the given kind of peer."""
     tokens: TokenAuthorizer
     for_tokens: Handlers | None = None
-    """Methods that judge the token themselves. With access control, they answer the calls that only a token permits."""
+    """Variants of methods that check the token themselves. With access control on, they serve the callers that are admitted only by their
+    token."""
 
 
 def guarded(handlers: Handlers, listener: ListenerKind, judges: Judges | None = None, rows: Mapping[str, Who] | None = None) -> Handlers:
-    """The methods that the listener offers, each for the callers that its row names. Without ``judges``, a method that the listener would
-    have to judge is not offered. ``rows`` replaces the listener's own rules."""
+    """Returns the methods that the listener offers, each restricted to the callers that its row names. Without ``judges``, restricted
+    methods are not offered at all. ``rows`` replaces the listener's own rules."""
     rows, shown = rows or offered(listener), Handlers()
     gate = _Gate(listener, judges) if judges is not None else None
     for path in handlers.methods.keys() & rows.keys():
@@ -88,7 +93,7 @@ class Refusals:
         self._limit = LogLimit(MAX_NAMED)
 
     def report(self, path: str, only_for: str, context: Any, *, link: str = "") -> None:
-        """``link`` is the member name of the caller, if it is a linked cluster."""
+        """Counts a refused call, and logs it within the log limit. ``link`` is the member name of the caller, if it is a linked cluster."""
         _, service, method = path.split("/")
         _REFUSED.labels(self._listener.value, service, method).inc()
         host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
@@ -107,7 +112,7 @@ class _Gate:
         self._refusals = Refusals(listener)
 
     def before(self, path: str, who: Only, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
-        """The same method behind the check of its caller."""
+        """Returns a handler that checks the caller, and then calls the method."""
         judges = self._judges
         for_token: Any = judges.for_tokens.methods.get(path) if judges.for_tokens is not None else None
         assert who.or_token is None or not handler.stream_stream, "its requests would outlive the rights of its token"
@@ -138,7 +143,7 @@ class _Gate:
                     yield message
 
         async def judge(context: Any) -> Standing:
-            """Ends the call unless the caller or its token has the right."""
+            """Refuses the call unless the caller or its token is permitted."""
             standing = await judges.standing(who.peer, context)
             if standing is Standing.NO:
                 try:
@@ -151,7 +156,7 @@ class _Gate:
             standing = await judge(context)
             async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:
-                    if standing is not Standing.YES:  # the token may have lost its right
+                    if standing is not Standing.YES:  # the token may have lost its permission
                         standing = await judge(context)
                     yield message
 
@@ -168,7 +173,8 @@ class _Gate:
             raise
 
     async def _while_admitted(self, requests: Any, path: str, who: Only, context: Any) -> AsyncIterator[Any]:
-        """The requests of a stream. Otherwise a stranger could open a stream during an upgrade, and use it long afterwards."""
+        """Yields the requests of a provisionally accepted stream, and checks the caller again periodically. Otherwise an unauthenticated
+        caller could open a stream during an upgrade, and use it long afterwards."""
         standing, judged_at = Standing.FOR_NOW, time.monotonic()
         async for request in requests:
             if standing is Standing.FOR_NOW and time.monotonic() - judged_at >= RECHECK_S:

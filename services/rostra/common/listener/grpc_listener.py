@@ -1,7 +1,7 @@
-"""Doors: the listeners on which a process serves gRPC methods, on TCP addresses or unix sockets (docs/design/doors.md).
+"""The listeners on which a process serves gRPC methods, on TCP addresses or unix sockets (docs/design/doors.md).
 
-Every listener also serves ``grpc.health.v1`` and reflection. A health check without a service name tells whether the process is alive. With
-the full name of a service, it asks the role of that service whether it is ready.
+Every listener also serves ``grpc.health.v1`` and reflection. A health check without a service name reports whether the process is alive.
+With the full name of a service, it reports whether that service's role is ready.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ log = logging.getLogger("rostra.rpc")
 STOP_GRACE_S: Final = 0.2
 FINISH_S: Final = 2.0
 MAX_CALLS: Final = 10_000
-"""This many calls can be in progress, and as many can wait for the event loop to accept them."""
+"""The maximum number of calls in progress. As many again can wait for the event loop to accept them."""
 OF_OWNER: Final = Ownership(mode=0o600)
 
 _OPTIONS: Final = (
@@ -58,7 +58,7 @@ _OPTIONS: Final = (
     ("grpc.max_concurrent_streams", 1000),
     # A client may start its next call before the server has freed the last one. By default, gRPC refuses such calls.
     ("grpc.http.overload_protection", 0),
-    # By default, gRPC ends calls with CANCELLED once 1,000 wait to be accepted, and each one that has waited for 30 s.
+    # By default, gRPC fails calls with CANCELLED once 1,000 wait to be accepted, and each one that has waited for 30 s.
     ("grpc.server.max_pending_requests", MAX_CALLS),
     ("grpc.server.max_pending_requests_hard_limit", MAX_CALLS),
     ("grpc.server_max_unrequested_time_in_server", 3600),
@@ -66,26 +66,27 @@ _OPTIONS: Final = (
     # 40 s.
     ("grpc.http2.min_ping_interval_without_data_ms", 5000),
     ("grpc.http2.max_pings_without_data", 0),  # by default gRPC sends only two
-    # Other programs and rostra 0.5 keep connections without calls. Every client permits the pings of a server.
+    # Other clients and rostra 0.5 keep connections without calls. Every client permits the pings of a server.
     ("grpc.keepalive_permit_without_calls", 1),
 )
 KEEPALIVE_S: Final = (QUIET_S, RESPONSE_S)
-"""The time between pings, and the time for a response. The streams of a client that has vanished without a word end after their sum; by
-gRPC's default, after two hours."""
+"""The ping interval and the ping timeout. The streams of a client that has vanished silently are closed after their sum, instead of gRPC's
+default of two hours."""
 
 
 class PortLimits(Struct, frozen=True):
-    """The limits of a port that strangers can reach."""
+    """The limits of a port that unauthenticated callers can reach."""
 
     port: str
     """A key of ``port_budgets.GRPC_SHARES``."""
     handshake_timeout_s: float
     senders: Senders | None
-    """None if every caller that completes the handshake is trusted."""
+    """Determines which callers are exempt from the limit on concurrently read requests (see ``intake``). None if every caller that
+    completes the handshake is trusted."""
 
 
 class LateOpener(Protocol):
-    """``rostra.common.taken_ports.TakenPorts``."""
+    """Opens a port later, once it is free. Implemented by ``rostra.common.taken_ports.TakenPorts``."""
 
     def open_when_free(self, error: AddressTaken, is_free: Callable[[], bool], open_port: Callable[[], Awaitable[None]]) -> None: ...
 
@@ -95,7 +96,7 @@ class LateOpener(Protocol):
 
 
 class GrpcListener:
-    """A gRPC server. ``name`` is for operators, for example "gRPC port" or "role API"."""
+    """A gRPC server. ``name`` appears in logs and errors, for example "gRPC port" or "role API"."""
 
     def __init__(
         self,
@@ -115,12 +116,17 @@ class GrpcListener:
         explain_missing: Callable[[str], str] | None = None,
         marked: Callable[[], Handlers] | None = None,
     ) -> None:
-        """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
-        ``if_taken``, a TCP address that another process uses opens once it is free.
-        ``is_public``: it is the gRPC port of the gateway. gRPC cannot take a socket of another process, so
-        it shares ``ports`` by ``SO_REUSEPORT``. With ``recipient``, calls that are meant for another process are refused.
-        ``explain_missing`` returns the error message for a path without a method.
-        ``marked`` returns the only methods for calls with the mark of a link; without it, the mark is ignored."""
+        """Configures the listener. ``start`` opens it.
+
+        - With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``.
+        - With ``if_taken``, a TCP address that another process uses is opened once it is free.
+        - ``is_public`` marks the gRPC port of the gateway.
+        - ``ports`` are shared with other processes by ``SO_REUSEPORT``, because gRPC cannot adopt another process's socket.
+        - With ``recipient``, calls that are meant for another process are refused.
+        - ``explain_missing`` returns the error message for a path without a method.
+        - ``marked`` returns the only methods for calls whose metadata marks them as coming from a linked cluster. Without it, that mark is
+          ignored.
+        """
         self._marked = marked
         self.name = name
         self._ownership = ownership
@@ -139,7 +145,7 @@ class GrpcListener:
         self._recipient = recipient
         self._explain_missing = explain_missing
         self._servers: list[aio.Server] = []
-        """A running server cannot add an address, so each one that opens late has its own."""
+        """A running gRPC server cannot add an address, so each address that opens late gets its own server."""
 
     async def start(self) -> None:
         """Opens the listeners. Raises a ``RostraError`` that names the listener and the address if an address is in use."""
@@ -165,8 +171,8 @@ class GrpcListener:
                 self._ownership.apply(address.removeprefix("unix:"))
 
     async def stop(self) -> None:
-        """Accepts no new calls, and closes. Single calls that have begun get ``FINISH_S`` to end, streams ``STOP_GRACE_S``. If the caller
-        is cancelled, the listener closes immediately."""
+        """Stops accepting calls, and closes the listener. Unary calls in progress get ``FINISH_S`` to finish, and streams get
+        ``STOP_GRACE_S``. If the caller is cancelled, the listener closes immediately."""
         if self._if_taken is not None:
             await self._if_taken.close()
         if not self._servers:
@@ -179,7 +185,7 @@ class GrpcListener:
                     self._idle.clear()
                     with contextlib.suppress(TimeoutError):
                         await asyncio.wait_for(self._idle.wait(), FINISH_S)
-                    await asyncio.wait(drained, timeout=STOP_GRACE_S)  # the last answers are on their way
+                    await asyncio.wait(drained, timeout=STOP_GRACE_S)  # the last responses are still being sent
         finally:
             for address in self._open:
                 if address.startswith("unix:"):

@@ -1,7 +1,8 @@
-"""Limits how many requests a gRPC port reads at once from callers without a valid token (docs/design/doors.md#request-intake).
+"""Limits how many requests a gRPC port reads concurrently from callers without a valid token, which bounds the memory that they can use
+(docs/design/doors.md#request-intake).
 
-gRPC reveals the size of a message only after it has received all of it. So these calls read their request in turns, and flow control keeps
-the other requests at their clients.
+gRPC reveals the size of a message only after it has received all of it. Each such call therefore waits for a turn (one of a few slots, see
+``intake_turns``) before it reads its request. Meanwhile, HTTP/2 flow control keeps the waiting requests at their clients.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ from rostra.common.rpc.wrapping import refuse
 from rostra.errors import BadRequest, Busy
 
 WINDOW_BYTES: Final = 16 * 1024
-"""What a client may send of a request that is not being read. A larger request keeps its turn while it is processed."""
+"""The flow control window: how much of a request a client may send before it is read. A larger request keeps its turn while it is
+processed."""
 OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", WINDOW_BYTES))
-"""By default, gRPC grows the window of every call to several megabytes."""
+"""Fixes the window size. By default, gRPC grows the window of every call to several megabytes."""
 IDLE_S: Final = 0.25
 """The longest turn of a call that may be idle: a stream, a blocking read, or a write that waits for a leader. It does not apply after a
 request of more than ``SMALL_REQUEST_BYTES``."""
@@ -33,7 +35,8 @@ UNANSWERED: Final = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNKNOWN)
 
 
 class Intake(grpc.GenericRpcHandler):
-    """Serves the methods of ``tables`` in turns. While others wait, a request must arrive within ``timeout_s``."""
+    """Wraps the methods of ``tables`` so that each call waits for a turn. While other calls wait, a request must arrive within
+    ``timeout_s``."""
 
     def __init__(self, tables: Sequence[grpc.GenericRpcHandler], senders: Senders, timeout_s: float) -> None:
         self._tables = tables
@@ -49,7 +52,8 @@ class Intake(grpc.GenericRpcHandler):
         return None
 
     def _in_turn(self, handler: Any, path: str, secret: str) -> Any:
-        """Returns the handler for one call. It is declared to take a stream, so that gRPC leaves the reading to it."""
+        """Returns the handler for one call. It is declared as client-streaming, so that gRPC lets the handler decide when to read the
+        request."""
         turn = Turn()
         size: int | None = None  # of the first request
 
@@ -88,7 +92,7 @@ class Intake(grpc.GenericRpcHandler):
                             turn.end()
                         yield message
             except aio.AbortError as error:
-                drop_tracebacks(error)  # as in ``end_call``, but a stream may take several turns of the loop to end
+                drop_tracebacks(error)  # as in ``end_call``, but a stream may take several loop iterations to close
                 raise
             finally:
                 self._finish(turn, size or 0, context)
@@ -107,14 +111,15 @@ class Intake(grpc.GenericRpcHandler):
             turn.end_after(self._timeout_s)
 
     def _finish(self, turn: Turn, size: int, context: Any) -> None:
-        """Ends the turn of a finished call. gRPC does not free an abandoned request at once, so a very large one keeps its turn."""
+        """Releases the turn of a finished call. gRPC does not free an abandoned request immediately, so a very large one keeps its turn for
+        a while."""
         if size > SMALL_REQUEST_BYTES and (isinstance(sys.exception(), asyncio.CancelledError) or context.code() in UNANSWERED):
             turn.end_after(self._timeout_s)
         else:
             turn.end()
 
     async def _read(self, path: str, turn: Turn, context: Any) -> Any:
-        """Returns the bytes of the only request, or ends the call."""
+        """Returns the bytes of the only request, or fails the call."""
         loop, limit = asyncio.get_running_loop(), asyncio.timeout(None)
         timer: asyncio.TimerHandle
 

@@ -1,4 +1,8 @@
-"""Decides when a gRPC port may read a request (docs/design/doors.md#request-intake). ``intake`` applies this to the calls."""
+"""A fair queue that decides when a gRPC port may read a request from a caller without a valid token (docs/design/doors.md#request-intake).
+
+A call needs a turn, one of the port's few slots, to read its request. This bounds the memory that such callers can use. ``intake`` applies
+this to the calls.
+"""
 
 from __future__ import annotations
 
@@ -12,21 +16,21 @@ from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.errors import RostraError
 
 PORT_TURNS: Final = 2
-"""The largest request takes about 50 MB while it is decoded."""
+"""The number of requests that a port reads concurrently. The largest request takes about 50 MB while it is decoded."""
 
 
 class Senders(Protocol):
-    """Tells which calls need no turn, by their token."""
+    """Determines from a call's token whether the call is exempt from waiting for a turn."""
 
     def is_exempt(self, secret: str) -> bool:
-        """Uses only cached tokens."""
+        """Whether the token is exempt, according to the token cache alone."""
 
     async def look_up(self, secret: str) -> bool:
-        """Returns the same after asking a catalog. Raises ``RostraError``."""
+        """Whether the token is exempt, after looking it up in a catalog. Raises ``RostraError``."""
 
 
 class Turn:
-    """The permission to read one request. It is empty for an exempt caller."""
+    """The permission to read one request: the semaphores that a call holds. An exempt caller holds none."""
 
     def __init__(self) -> None:
         self.held: list[asyncio.Semaphore] = []
@@ -39,7 +43,7 @@ class Turn:
             self.held.pop().release()
 
     def end_after(self, seconds: float) -> None:
-        """Replaces any earlier time limit."""
+        """Releases the turn after this time. Replaces any earlier time limit."""
         if self._timer is not None:
             self._timer.cancel()
         if self.held:
@@ -56,7 +60,7 @@ class Turns:
         self._semaphores: WeakValueDictionary[Hashable, asyncio.Semaphore] = WeakValueDictionary()
 
     async def take(self, turn: Turn, secret: str, peer: str) -> None:
-        """Waits for a turn, or until the token proves exempt. The caller must end ``turn``, even if it is cancelled."""
+        """Waits for a turn, or until the token proves exempt. The caller must release ``turn``, even if it is cancelled."""
         owners = (peer, peer.rpartition(":")[0])
         levels = [*(self._semaphores.setdefault(owner, asyncio.Semaphore()) for owner in owners), self._port]
         if not any(each.locked() for each in levels):

@@ -1,4 +1,5 @@
-"""The methods, topics and request fields that may cross a link between clusters. Both sides enforce this table (docs/design/links.md)."""
+"""The allowlist of methods, topics and request fields that may cross a link, through which one cluster reads another's services. Both sides
+enforce it (docs/design/links.md)."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from rostra.v1 import catalog_stream_pb2 as pb
 M = TypeVar("M", bound=Message)
 
 MAX_ITEMS: Final = 1024
-"""Maximum length of a list of messages in a request, which is filtered in one step."""
+"""The maximum length of a list of messages in a request, because a request is filtered without yielding to the event loop."""
 ONLY_DISCOVERY: Final = "Permission denied: a link between clusters is read-only, and serves only nodes, services and checks"
 OPEN_CLUSTER: Final = 'Permission denied: links require acl.default_policy = "deny" without acl.report_only'
 REVOKED: Final = "Permission denied: the linked cluster has revoked or replaced this link"
@@ -32,7 +33,7 @@ LINK_TOPICS: Final = frozenset(
 
 
 class Fields(NamedTuple):
-    """The fields of one message type. A field in neither set is cleared too, and fails a test."""
+    """Which fields of one message type are kept, and which are cleared. A field in neither set is cleared too, and makes a test fail."""
 
     kept: frozenset[str]
     cleared: frozenset[str]
@@ -87,7 +88,7 @@ FIELDS: Final[Mapping[str, Fields]] = {
     "GetNodeImpactRequest": _keep("header read node"),
     "FindRequest": _keep("header read query limit"),
 }
-"""By the name of the message type in ``rostra.v1``."""
+"""The field rules, by the name of the message type in ``rostra.v1``."""
 
 
 def check_link_method(path: str) -> None:

@@ -1,5 +1,7 @@
-"""The rate limits in front of the gRPC methods that count for them. Only listeners have them: a call within the process belongs to a
-request that was counted already, or to the process's own work."""
+"""Wraps a listener's gRPC methods with the rate limits and the write queue of the process.
+
+Only listeners apply them. A call within the process belongs either to a request that was already counted, or to the process's own work.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ from rostra.v1 import catalog_pb2, catalog_stream_pb2, common_pb2
 
 OPERATIONS: Final = {path: row.operation for path, row in ROWS.items() if row.operation is not None}
 WRITE_STREAM: Final = "/rostra.v1.CatalogStreamService/Write"
-"""Its writes count one by one, in ``admit_write``."""
+"""The stream on which a hub sends its writes. They are counted one by one, in ``admit_write``."""
 _OF_ANTI_ENTROPY: Final = ("register", "deregister", "group")
 QUEUED: Final = frozenset(
     f"/rostra.v1.{service}/{method}"
@@ -36,13 +38,13 @@ QUEUED: Final = frozenset(
 )
 """The methods that use the write queue. ACL writes do not, so that an operator can revoke the token that causes an overload."""
 _ONLY_HEADER: Final = catalog_pb2.GetAutopilotRequest
-"""Decodes only the header of another request."""
+"""A message with only a header field, which is used to decode just the header of any other request."""
 
 _LISTENER: Final[ContextVar[tuple[Rates, bool] | None]] = ContextVar("rates of the door", default=None)
 
 
 def with_rates(handlers: Handlers, rates: Rates, *, for_clients: bool) -> Handlers:
-    """The same methods behind the limits. ``for_clients``: programs use this listener, not other agents."""
+    """Returns the methods wrapped with the limits. ``for_clients`` means that applications use this listener, not other agents."""
     rated = Handlers(handlers.methods)
     for path in rated.methods.keys() & {*OPERATIONS, WRITE_STREAM}:
         rated.methods[path] = _rated(path, rated.methods[path], rates, for_clients)
@@ -50,8 +52,11 @@ def with_rates(handlers: Handlers, rates: Rates, *, for_clients: bool) -> Handle
 
 
 def admit_write(write: catalog_stream_pb2.Write) -> None:
-    """Counts a write of the present Write stream. Raises ``Busy``. What an agent registers for no client is its anti-entropy. A stream
-    that an agent passes on names its client."""
+    """Counts a write on the current Write stream against the rate limit. Raises ``Busy``.
+
+    A registration that an agent sends on behalf of no client is its anti-entropy, and is not counted. A stream that an agent forwards names
+    its client.
+    """
     listener = _LISTENER.get()
     if listener is not None and listener[0].is_on:
         rates, for_clients = listener
@@ -60,7 +65,7 @@ def admit_write(write: catalog_stream_pb2.Write) -> None:
 
 
 def queue_for(write: catalog_stream_pb2.Write) -> WriteQueue | None:
-    """Returns the queue for a write of the present Write stream. An agent's own writes, such as health updates, have none."""
+    """Returns the queue for a write of the current Write stream. An agent's own writes, such as health updates, have none."""
     listener = _LISTENER.get()
     if listener is not None and (write.client or is_client_stream()):
         return listener[0].writes
@@ -68,7 +73,7 @@ def queue_for(write: catalog_stream_pb2.Write) -> WriteQueue | None:
 
 
 def is_client_stream() -> bool:
-    """Whether an application has opened the present Write stream, directly or through an agent."""
+    """Whether an application has opened the current Write stream, directly or through an agent."""
     listener = _LISTENER.get()
     return listener is not None and (listener[1] or bool(client_addresses()[1]))
 

@@ -1,7 +1,7 @@
 """The rate limits of a process: ``limits.rpc_rate`` and ``limits.request_limits`` (docs/reference/limits.md).
 
-The listeners ask here before they start a request of a client. Raft, gossip, the leader's duties, anti-entropy and renewals never ask: if
-they were refused, a client that exceeds the rate would cost others their locks, or keep a dead instance in DNS.
+The listeners call ``Rates.admit`` before they start a client's request. Raft, gossip, the leader's duties, anti-entropy and session
+renewals are never limited. If they were, a client that exceeds the rate could cost others their locks, or keep a dead instance in DNS.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from rostra.errors import TRY_LATER, Busy, RateLimited
 log = logging.getLogger("rostra.rpc")
 
 WARN_S: Final = 60.0
-"""Shortest time between two warnings about one limit."""
+"""The shortest time between two warnings about one limit."""
 AGENT_EXCEEDED: Final = "RPC rate limit exceeded"
 TRY_ELSEWHERE: Final = "rate limit exceeded at this server (limits.request_limits): try another one"
-"""HTTP answers this text with 503, and the other two with 429."""
+"""The HTTP API returns this error with status 503, and the other two rate limit errors with 429."""
 
 _EXCEEDED: Final = Counter(
     "rostra_rate_limit_exceeded", "Requests above a rate limit; refused unless the mode is permissive", ["limit", "mode"]
@@ -33,23 +33,23 @@ _EXCEEDED: Final = Counter(
 
 
 def exceeded(limit: str) -> float:
-    """How many requests were above a limit since the start."""
+    """Returns how many requests have exceeded this limit since the process started."""
     samples = (sample for family in _EXCEEDED.collect() for sample in family.samples)
     return sum(each.value for each in samples if each.name.endswith("_total") and each.labels["limit"] == limit)
 
 
 class Operation(enum.Enum):
-    """What a request needs from the servers."""
+    """The kind of a request, which selects its rate limit."""
 
     STALE_READ = enum.auto()
     READ = enum.auto()
     WRITE = enum.auto()
     OPERATOR = enum.auto()
-    """Shows or repairs the cluster. Servers do not limit it, because it is needed most when they are overloaded."""
+    """A request that inspects or repairs the cluster. Servers do not limit it, because it is needed most when they are overloaded."""
 
 
 class RateSettings(Struct, frozen=True, kw_only=True):
-    """Requests per second. A rate that is not above 0 is no limit."""
+    """The configured limits, in requests per second. A rate of 0 or less means no limit."""
 
     rpc_rate: float = -1.0
     rpc_max_burst: int = 1000
@@ -59,17 +59,17 @@ class RateSettings(Struct, frozen=True, kw_only=True):
 
 
 class Rates:
-    """The limits that apply in this process. While ``is_on`` is False, the listeners need not ask."""
+    """The limits that apply in this process. While ``is_on`` is False, the listeners need not call ``admit``."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.is_on = False
         self.writes = WriteQueue()
-        """The limit that follows from the capacity of the cluster. It applies regardless of ``is_on``."""
+        """The queue that limits writes to the capacity of the cluster. It applies regardless of ``is_on``."""
         self._clock = clock
         self._buckets: dict[str, _Bucket] = {}
 
     def configure(self, settings: RateSettings) -> None:
-        """Applies new limits. One that has not changed keeps its count."""
+        """Applies new limits. An unchanged limit keeps the state of its bucket."""
         wanted = {
             "rpc_rate": _Limit(settings.rpc_rate, settings.rpc_max_burst, "enforcing"),
             "read_rate": _Limit(settings.read_rate, settings.read_rate, settings.mode),
@@ -83,7 +83,8 @@ class Rates:
         self.is_on = bool(self._buckets)
 
     def admit(self, operation: Operation, *, of_own_client: bool) -> None:
-        """Counts a request. Raises ``Busy`` if it is above a limit. ``of_own_client``: it did not come through another agent."""
+        """Counts a request, and raises ``Busy`` if it exceeds a limit. ``of_own_client`` means that it did not come through another
+        agent."""
         if of_own_client:
             self._take("rpc_rate", AGENT_EXCEEDED)
         if operation is not Operation.OPERATOR:
@@ -103,7 +104,7 @@ class _Limit(Struct, frozen=True):
 
 
 class _Bucket:
-    """A token bucket, which begins full."""
+    """A token bucket, which starts full."""
 
     def __init__(self, name: str, limit: _Limit, now: float) -> None:
         self.limit = limit
@@ -114,7 +115,7 @@ class _Bucket:
         self._exceeded = _EXCEEDED.labels(name, limit.mode)
 
     def take(self, now: float) -> float:
-        """Takes a token and returns 0. If there is none, reports it and returns the seconds until the next."""
+        """Takes a token and returns 0. If there is none, counts and logs the excess, and returns the seconds until the next token."""
         self._tokens, self._filled_at = min(self._size, self._tokens + (now - self._filled_at) * self.limit.rate), now
         if self._tokens >= 1:
             self._tokens -= 1

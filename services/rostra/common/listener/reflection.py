@@ -1,4 +1,5 @@
-"""``grpc.reflection.v1`` (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md): describes the services of a listener."""
+"""Implements gRPC server reflection, which describes the services of a listener
+(https://github.com/grpc/grpc/blob/master/doc/server-reflection.md)."""
 
 from __future__ import annotations
 
@@ -17,21 +18,23 @@ from rostra.standard import health_pb2, reflection_pb2, status_pb2
 from rostra.standard.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
 _PACKAGES: Final = ("grpc.reflection.v1", "grpc.reflection.v1alpha")
-"""They have the same messages. Many clients know only the second."""
+"""The two versions of the protocol have the same messages. Many clients know only the second."""
 SERVICES: Final = tuple(f"{package}.ServerReflection" for package in _PACKAGES)
 _STANDARD: Final = {
     "grpc.health.v1": health_pb2.DESCRIPTOR,
     "google.rpc": status_pb2.DESCRIPTOR,
     **dict.fromkeys(_PACKAGES, reflection_pb2.DESCRIPTOR),
 }
-"""The files of ``rostra.standard``, by the package that clients know them in."""
+"""rostra's copies of the standard protobuf files (``rostra.standard``), by the package name under which clients know them."""
 
 T = TypeVar("T")
 
 
 def reflection_handlers(services: Iterable[str], served: Container[str] | None = None) -> list[grpc.GenericRpcHandler]:
-    """They list themselves and these services, except those without a description: of Envoy's, only the bytes are served.
-    With ``served``, they describe only the methods of ``rostra.v1`` that have these paths."""
+    """Returns the reflection handlers. They list ``services`` and reflection itself, except services without a descriptor, such as Envoy's.
+
+    With ``served``, only the methods of ``rostra.v1`` that have these paths are described.
+    """
     names = sorted(service for service in (*services, *SERVICES) if _find(methodcaller("FindServiceByName", service)))
 
     @cache
@@ -48,7 +51,7 @@ def reflection_handlers(services: Iterable[str], served: Container[str] | None =
 
 
 def _decode(data: bytes) -> ServerReflectionRequest | None:
-    """Returns None for a request that is longer than any name. The response would repeat it."""
+    """Parses a request. Returns None if it is longer than any valid name, because the response would echo it."""
     return ServerReflectionRequest.FromString(data) if len(data) <= WINDOW_BYTES else None
 
 
@@ -65,7 +68,7 @@ def _answer(
         case "file_by_filename":
             file = _find(lambda pool: pool.FindFileByName(request.file_by_filename))
         case "file_containing_symbol":
-            method = _find(lambda pool: pool.FindMethodByName(request.file_containing_symbol))  # the next line finds no methods
+            method = _find(lambda pool: pool.FindMethodByName(request.file_containing_symbol))  # FindFileContainingSymbol finds no methods
             file = _find(lambda pool: pool.FindFileContainingSymbol(request.file_containing_symbol))
             file = method.containing_service.file if method else file
         case "all_extension_numbers_of_type":
@@ -95,7 +98,7 @@ def _only_served(file: FileDescriptor, served: Container[str]) -> bytes:
 
 
 def _with_imports(file: FileDescriptor) -> dict[str, FileDescriptor]:
-    """The file first, by name."""
+    """Returns the file and its transitive imports by name, with the file itself first."""
     files = {file.name: file}
     for imported in file.dependencies:
         files |= _with_imports(imported)
@@ -113,7 +116,8 @@ def _find(look_up: Callable[[Any], T]) -> T | None:
 
 @cache
 def _standard_pool() -> descriptor_pool.DescriptorPool:
-    """Has the standard services and error details under their true names. In the default pool these would collide with gRPC's own stubs."""
+    """Returns a pool with the standard services and error details under their real names. In the default pool these would collide with
+    gRPC's own stubs."""
     pool = descriptor_pool.DescriptorPool()
     for package, ours in _STANDARD.items():
         file = FileDescriptorProto.FromString(ours.serialized_pb)

@@ -17,14 +17,15 @@ _log = logging.getLogger("rostra.rpc")
 _REFUSED = Counter("rostra_server_port_refused", "Connections to the server port that did not speak gRPC, or whose TLS failed")
 
 _INTERVAL_S: Final = 5.0
-"""Much shorter than the minute for which the system remembers closed connections."""
+"""The polling interval. It is much shorter than the minute for which the kernel remembers closed connections."""
 
 _NAMED_MAX: Final = 1024
 """Maximum number of peers in the log. Further ones are only counted."""
 
 
 class RefusedPeers(Part):
-    """A part of a process that watches the server port. ``look`` returns the connections to a port and host that this side closed."""
+    """A background component that polls for refused connections to the server port. ``look`` returns the connections to a port and host
+    that this side closed first."""
 
     name = "strangers"  # also the label of the metric rostra_role_ready, so it stays
 
@@ -44,8 +45,8 @@ class RefusedPeers(Part):
         self._first: asyncio.Task[set[ClosedConnection]] | None = None
 
     async def start(self) -> None:
-        """Notes the connections that an earlier process on this port closed, so that they are not logged. The start of the other parts does
-        not wait for this."""
+        """Starts to record the connections that an earlier process on this port closed, so that they are not logged. Does not wait for the
+        result, so as not to delay other components."""
         self._first = asyncio.create_task(self._found(), name="earlier connections to the server port")
 
     async def run(self) -> None:

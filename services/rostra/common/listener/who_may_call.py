@@ -1,8 +1,10 @@
-"""One row for each gRPC method: who may call it at each kind of listener (docs/design/doors.md), which HTTP requests do the same, and
-how it counts for the rate limits. ``rostra.common.listener.gate`` enforces who may call.
+"""The access table for gRPC. It has one row for each method: who may call it at each kind of listener (docs/design/doors.md), which HTTP
+requests are equivalent, and how it counts for the rate limits. ``rostra.common.listener.gate`` enforces it.
 
-A listener does not offer a method without a row, or with ``None`` in its column: the call ends with UNIMPLEMENTED. The unix sockets of
-roles have no column. Their file mode protects them, and they offer everything.
+A listener does not offer a method that has no row, or has ``None`` in the listener's column: the call fails with UNIMPLEMENTED. The unix
+sockets of roles have no column. They offer every method, and are protected by their file mode.
+
+A "replica" is a stateless gateway or DNS process that connects directly to the servers, and is not a gossip member.
 """
 
 from __future__ import annotations
@@ -40,52 +42,54 @@ SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
 
 
 class ListenerKind(enum.Enum):
-    """The columns. The values are the names in logs and metrics."""
+    """The kinds of listeners, which are the columns of the table. The values are the names in logs and metrics."""
 
     GRPC_PORT = "gRPC port"
-    """8502, for programs."""
+    """Port 8502, for applications."""
     SERVER_PORT = "server port"
-    """8300, for other agents."""
+    """Port 8300, for other agents."""
     ROLE_DOOR = "role door"
-    """``-grpc-addr``, for the other roles of the node. It can tell its callers apart only by their certificates. Unless it has
-    both ``verify_incoming`` and ``verify_server_hostname``, each of them counts as a server."""
+    """The role listener (``-grpc-addr``), for the other roles of the node. It can distinguish its callers only by their certificates.
+    Unless it has both ``verify_incoming`` and ``verify_server_hostname``, every caller counts as a server."""
 
 
 class Peer(enum.Enum):
-    """The processes that need no token for a method. Each kind includes the kinds above it."""
+    """The kinds of processes that may call a method without a token. Each kind includes the kinds listed before it."""
 
     SERVER = "a server of this datacenter"
-    """Proved by the certificate if the listener checks names. Otherwise the server port demands a ticket while access control is on."""
+    """Proved by the certificate, if the listener verifies names. Otherwise the server port demands a ticket (a secret by which servers
+    authenticate to each other) while access control is on."""
     NODE = "a server of this datacenter, or a process with the certificate of this server"
     GOSSIP_MEMBER = "an agent of this datacenter that cannot be a replica"
-    """With admission this equals ``NODE``, because a replica's certificate looks like a client's. Otherwise it equals ``AGENT``."""
+    """In a cluster that admits its nodes, this equals ``NODE``, because a replica's certificate looks like a client agent's. Otherwise it
+    equals ``AGENT``."""
     AGENT = "an agent of this datacenter"
-    """Proved by a server's or a client's certificate. The certificate for the command line is neither."""
+    """Proved by a server's or a client agent's certificate. The CLI's certificate is neither."""
 
 
 class Anybody(NamedTuple):
-    """No right is needed."""
+    """Any caller is allowed. ``why`` documents the reason."""
 
     why: str
 
 
 class Token(NamedTuple):
-    """The service itself judges the token, because the names are in the request or in the records. It refuses the call, or leaves out what
-    the token may not read."""
+    """The method checks the token itself, because the permission depends on names in the request or in the records. It refuses the call, or
+    omits what the token may not read. ``right`` documents the permission."""
 
     right: str
 
 
 class Right(NamedTuple):
-    """A right that the catalog is asked about. ``agent`` means the agent of this node, and ``node`` all nodes."""
+    """A permission that the listener checks with the catalog. ``agent`` means the agent of this node, and ``node`` means all nodes."""
 
     resource: Resource
     level: Level
 
 
 class Only(NamedTuple):
-    """The listener refuses everybody but this kind of process, and tokens with the right. Without access control, everybody has the
-    right."""
+    """The listener admits only this kind of peer, and tokens with the permission ``or_token``. Without access control, every caller has
+    that permission."""
 
     peer: Peer
     or_token: Right | None = None
@@ -101,12 +105,12 @@ class Row(NamedTuple):
     server_port: Who | None
     role_listener: Who | None
     http: str = ""
-    """The HTTP requests that do or show the same, separated by commas (``rostra.gateway.grpc_port.http_counterparts``)."""
+    """The equivalent HTTP requests, separated by commas (``rostra.gateway.grpc_port.http_counterparts``)."""
     operation: Operation | None = None
-    """None: no rate limit applies. A stream counts once, when it is opened."""
+    """How the method counts for the rate limits, or None if no limit applies. A stream counts once, when it is opened."""
 
     def at(self, listener: ListenerKind) -> Who | None:
-        """None: the listener does not offer the method."""
+        """Returns who may call the method at this listener, or None if the listener does not offer it."""
         return dict(zip(ListenerKind, (self.grpc_port, self.server_port, self.role_listener), strict=True))[listener]
 
 
@@ -127,7 +131,7 @@ SERVER: Final = Only(Peer.SERVER)
 _REPLICAS: Final = _or_token(Peer.AGENT, "node:read")
 READ, WRITE, OPERATOR = Operation.READ, Operation.WRITE, Operation.OPERATOR
 BY_REQUEST: Final = ""
-"""The HTTP requests depend on the message. A function in ``http_counterparts`` finds them."""
+"""Marks a method whose equivalent HTTP requests depend on the message. A function in ``http_counterparts`` determines them."""
 _EACH_CALL: Final = Anybody("each call in a batch is authorized by the rule of its own method")
 _AS_STATUS: Final = Anybody("the gateway responds with only the leader and the servers, as at /v1/status")
 _SESSIONS: Final = "GET /v1/session/list, GET /v1/session/info/*, GET /v1/session/node/*"
@@ -211,7 +215,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "GetBarrier": _everywhere(Anybody("it returns only an index of the log"), "GET /v1/status/leader"),
         "ListTopic": Row(None, Token("node:read, service:read"), Token("node:read, service:read"), operation=READ),
         "TrackReplicas": Row(None, SERVER, SERVER),
-        # The role listener of a client asks this. It only confirms a node name and key that the caller already knows.
+        # The role listener of a client agent calls this. It only confirms a node name and key that the caller already knows.
         "CheckMembers": Row(None, Only(Peer.AGENT), Only(Peer.AGENT)),
     },
     "rostra.v1.BatchService": {
@@ -378,9 +382,9 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
 }
 
 ROWS: Final[Mapping[str, Row]] = {f"/{service}/{method}": row for service, rows in _SERVICES.items() for method, row in rows.items()}
-"""By the path of a method."""
+"""The row of each method, by its path."""
 
 
 def offered(listener: ListenerKind) -> Mapping[str, Who]:
-    """The methods that a listener offers, by path, and who may call each."""
+    """Returns the methods that a listener offers, by path, and who may call each."""
     return {path: who for path, row in ROWS.items() if (who := row.at(listener)) is not None}

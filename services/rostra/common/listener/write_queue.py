@@ -1,7 +1,9 @@
-"""Bounds the pending writes of a process's clients by time (docs/design/overload.md).
+"""Protects the cluster from write overload, by limiting how long the pending writes of a process's clients may take
+(docs/design/overload.md).
 
-Only a window of writes is in progress, which keeps all later queues short for renewals and health updates. The others wait here, where they
-can still be refused as not applied. A write is refused if the measured throughput predicts that it would finish too late.
+Only a window of writes is in progress at a time. This keeps all downstream queues short, for the sake of session renewals and health
+updates. Other writes wait here, where they can still be refused as not applied. A write is refused if the measured throughput predicts that
+it would finish too late.
 """
 
 from __future__ import annotations
@@ -22,21 +24,23 @@ MIN_WRITES: Final = 32
 """This many writes of any size can always be in progress."""
 MIN_WINDOW: Final = 512
 MAX_WINDOW: Final = 2048
-"""In units of ``cost_of``. The maximum is half of what a Write stream takes, so the stream has room for health updates."""
+"""The bounds of the window, in units of ``cost_of``. The maximum is half of what a Write stream accepts, so that the stream has room for
+health updates."""
 WINDOW_S: Final = 0.5
-"""Between these bounds, the window holds the work of this time."""
+"""Within its bounds, the window holds as much work as is completed in this time."""
 SAMPLE_S: Final = 0.25
 SAMPLES: Final = 12
 MAX_WAITING_BYTES: Final = 256 * 1024 * 1024
 REQUEST_BYTES: Final = 8192
-"""Memory of a waiting request, without its body."""
+"""The memory that a waiting request uses, without its body."""
 
 _WAITING: Final = Gauge("rostra_write_queue_depth", "Client writes that wait because the cluster is at its write capacity")
 _REFUSED: Final = Counter("rostra_write_queue_refused", "Client writes that were refused, and not applied, because of overload")
 
 
 def cost_of(size: int) -> int:
-    """Estimates the work for a request of this size, in small writes. The first bytes are often operations, and later ones values."""
+    """Estimates the work for a request of this size, in units of one small write. The first bytes are often operations, and later ones
+    values."""
     return 1 + min(size // 512, 16) + size // 16384
 
 
@@ -46,7 +50,7 @@ class _Sample(NamedTuple):
 
 
 class _Throughput:
-    """Measures the cost completed per second. A sample begins and ends with a completion, so a stall of any length affects only one."""
+    """Measures the cost completed per second. A sample starts and ends with a completion, so a stall of any length affects only one."""
 
     def __init__(self, now: float) -> None:
         self.per_s = math.inf
@@ -89,14 +93,15 @@ class WriteQueue:
         self._waiting_bytes = 0
         self._deadlines: Deadlines[_Waiter] = Deadlines(self._refuse)
         self._throughput: _Throughput | None = None
-        """None under light traffic, whose throughput says nothing about the capacity."""
+        """The throughput estimate. It is None under light traffic, whose throughput says nothing about the capacity."""
 
     def covers(self, datacenter: str) -> bool:
-        """Whether writes to this datacenter use the queue. Those to an unreachable one must not fill the window."""
+        """Whether writes to this datacenter use the queue. Only local writes do, so that an unreachable datacenter cannot fill the
+        window."""
         return not datacenter or datacenter.lower() == self._datacenter
 
     def try_start(self, size: int) -> bool:
-        """Starts a write if it need not wait."""
+        """Starts a write if it need not wait, and returns whether it did."""
         if self._waiting or not self._has_room(self._window):
             return False
         self._start(size)
@@ -112,7 +117,8 @@ class WriteQueue:
         waiter = _Waiter(size, now + self._hold_s, loop.create_future())
         self._add(waiter)
         if self._has_room(self._window):
-            loop.call_soon(self._start_waiting)  # not at once: earlier writes may be started, but not yet awake
+            # deferred, because earlier writes may have been started, but their tasks have not resumed yet
+            loop.call_soon(self._start_waiting)
         try:
             is_started = await waiter.is_started
         except asyncio.CancelledError:

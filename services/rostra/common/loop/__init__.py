@@ -6,7 +6,7 @@
 ``beats``             periodic work that shares its wake-ups
 ``gathering``         lets concurrent requests share a message to another process
 ``stream_tasks``      tasks that run beside the generator of a stream
-``until_first_ends``  runs the tasks of a stream until the first of them ends
-``time_slices``       shares out the turns of the event loop: long work in slices, and a limit on short steps
-``wake_ups``          keeps gRPC going while those turns are long
+``until_first_ends``  runs the tasks of a stream until the first of them finishes
+``time_slices``       shares the event loop fairly: long work in slices, and a limit on short steps
+``wake_ups``          keeps gRPC responsive while loop iterations are long
 """

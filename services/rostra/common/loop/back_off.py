@@ -1,4 +1,4 @@
-"""Back-off with jitter: clients that lost the same server at the same moment must not all reconnect at once."""
+"""Back-off with jitter: clients that lost the same server at the same moment must not all reconnect simultaneously."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class BackOff:
         self._limit_s = MIN_S
 
     def next_delay_s(self) -> float:
-        """The delay before the next attempt."""
+        """Returns the delay before the next attempt."""
         self._limit_s = min(MAX_S, self._limit_s * 2)
         return self._rng.uniform(MIN_S, self._limit_s)
 

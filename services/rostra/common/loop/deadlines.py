@@ -1,7 +1,7 @@
-"""Many deadlines with one timer of the event loop.
+"""Tracks many deadlines with a single event loop timer.
 
-Most requests end long before their deadline. A timer for each request would be too expensive: measured, a tenth of the time of a
-registration. Here, adding and removing a deadline is only a few dictionary operations. Deadlines of the same fiftieth of a second expire
+Most requests finish long before their deadline. A timer for each request would be too expensive: it was measured at a tenth of the time of
+a registration. Here, adding and removing a deadline takes only a few dictionary operations. Deadlines within the same 20 ms tick expire
 together.
 """
 
@@ -24,7 +24,7 @@ class Deadlines(Generic[T]):
         self._expired = expired
         self._ticks: dict[T, int] = {}
         self._items: dict[int, dict[T, None]] = {}
-        """The items of each tick in which any expires."""
+        """The items that expire in each tick. Empty ticks are absent."""
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0
 
@@ -68,7 +68,7 @@ class Deadlines(Generic[T]):
         now = asyncio.get_running_loop().time() / TICK_S
         for tick in sorted(tick for tick in self._items if tick <= now):
             for item in tuple(self._items.get(tick, ())):
-                if self._ticks.get(item) == tick:  # an earlier one may have removed it, or changed its deadline
+                if self._ticks.get(item) == tick:  # an earlier callback may have removed it, or changed its deadline
                     self.discard(item)
                     self._expired(item)
         if self._items:  # a callback may have armed the timer for a later tick

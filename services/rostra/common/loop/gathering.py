@@ -1,4 +1,5 @@
-"""Lets concurrent requests share a message to another process (docs/design/channels.md#gathering-requests)."""
+"""Delays a message to another process for a few event loop iterations, so that concurrent requests can be batched into it
+(docs/design/channels.md#gathering-requests)."""
 
 from __future__ import annotations
 
@@ -7,11 +8,12 @@ from collections.abc import Callable
 from typing import Final
 
 FULL_BATCH: Final = 32
-"""A message costs about as much as ten requests, so larger batches would save little, and add latency."""
+"""The batch size at which waiting stops. A message costs about as much as ten requests, so larger batches would save little, and add
+latency."""
 CLIENT_TURNS: Final = 6
-"""Iterations of the event loop for a response to leave, and for the client's next request to reach the queue."""
+"""The event loop iterations that it takes for a response to be sent, and for the client's next request to reach the queue."""
 BUSY_S: Final = 0.005
-"""Iterations can be long in a busy process, so gathering also ends after this time."""
+"""The longest wait for a batch, because iterations can be long in a busy process."""
 
 
 async def gather(waiting: Callable[[], int], expected: int = FULL_BATCH, quiet_turns: int = 1) -> None:
@@ -25,8 +27,8 @@ async def gather(waiting: Callable[[], int], expected: int = FULL_BATCH, quiet_t
 
 
 class ReturningClients:
-    """Clients that have just received a response often send their next request immediately. Unless the next message waits for them,
-    they alternate in small groups. ``waiting`` returns the number of unsent requests."""
+    """Delays the next message briefly for clients that have just received a response, because they often send their next request
+    immediately. Otherwise they would alternate in small batches. ``waiting`` returns the number of unsent requests."""
 
     def __init__(self, waiting: Callable[[], int]) -> None:
         self._waiting = waiting
@@ -37,7 +39,7 @@ class ReturningClients:
         self._expected = max(self._expected, self._waiting()) + count
 
     async def wait(self) -> None:
-        """Call it before each message. A client that is alone does not wait."""
+        """Waits for the expected requests. Call it before each message. A single client does not wait."""
         if waiting := self._waiting():
             if waiting < self._expected:
                 await gather(self._waiting, self._expected, CLIENT_TURNS)

@@ -1,7 +1,7 @@
-"""Tasks that run beside the generator of a stream and end with it.
+"""Runs background tasks alongside the async generator of a gRPC stream, and cancels them when the stream closes.
 
-A ``TaskGroup`` cannot be used here: if a generator is closed early, ``GeneratorExit`` is raised at its ``yield``. A ``TaskGroup`` turns it
-into an exception group, and closing fails.
+A ``TaskGroup`` cannot be used here. If a generator is closed early, ``GeneratorExit`` is raised at its ``yield``. A ``TaskGroup`` turns
+that into an exception group, and closing fails.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from grpc import aio
 
 
 class StreamTasks:
-    """A context manager that cancels its tasks at the end. It then raises the first error of a task, unless the body raised an error."""
+    """A context manager that cancels its tasks on exit. It then raises the first error of a task, unless the body raised an error."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._failure: BaseException | None = None
 
     def start(self, work: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
-        """Runs ``work`` until it or the stream ends. If ``work`` fails, it must make the body of the stream end."""
+        """Runs ``work`` until it finishes or the stream closes. If ``work`` fails, it must itself cause the body of the stream to exit."""
         task = asyncio.get_running_loop().create_task(work, name=name)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
@@ -47,7 +47,8 @@ class StreamTasks:
 
 
 async def write_all(requests: AsyncIterable[Any], call: Any) -> None:
-    """Forwards the requests of a stream to ``call``. An error of the call ends it: the caller, who reads the responses, gets that error."""
+    """Forwards the requests of a stream to ``call``. Returns silently if the call fails, because the task that reads the responses gets
+    that error."""
     try:
         async for request in requests:
             await call.write(request)

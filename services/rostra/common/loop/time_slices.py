@@ -1,15 +1,17 @@
-"""Long work in slices of a millisecond, of which each turn of the event loop runs only a few (docs/design/gateway.md).
+"""Cooperative scheduling of long work: it is split into slices of a millisecond, and each turn (iteration) of the event loop runs only a
+few slices (docs/design/gateway.md).
 
-Everything else, such as Raft's messages, gossip, renewals and short requests, runs in every turn and waits for these few slices only.
-Slices wait in four lanes. Each lane has one slice in each turn, so none can hold up another:
+Everything else, such as Raft messages, gossip, renewals and short requests, runs in every turn and waits only for these few slices. Slices
+wait in four queues ("lanes"). Each lane gets one slice per turn, so none can delay another:
 
-- The process's own work, such as applying the log, takes turns (``TimeSlice()``).
-- The first slice of each request that may be long runs in the order of arrival (``begin_request``). Most requests need no second one.
-- Of the requests that need more, the oldest goes first. So few are in progress at a time, and one whose client reads slowly holds no place.
-- After ``LARGE_SLICES``, a request moves to a lane of the same order. So a smaller request does not wait for the end of a large list.
+- The process's own work, such as applying the log, is scheduled round-robin (``TimeSlice()``).
+- The first slice of each potentially long request runs in order of arrival (``begin_request``). Most requests need no second one.
+- Of the requests that need more slices, the oldest goes first, so few are in progress at a time. A request whose client reads slowly does
+  not block the lane.
+- After ``LARGE_SLICES``, a request moves to another oldest-first lane, so that a smaller request does not wait for a large list to finish.
 
-A step that cannot be divided, such as the handler of a route, waits in a further lane with only its own kind (``take_turn``).
-Steps that are short, but come in thousands, pass a ``TurnLimit`` instead.
+A step that cannot be divided, such as the handler of a route, waits in a separate lane for its own kind (``take_turn``). Steps that are
+short, but come in thousands, pass through a ``TurnLimit`` instead.
 """
 
 from __future__ import annotations
@@ -28,25 +30,26 @@ from typing import Any, Final, NamedTuple, TypeVar
 T = TypeVar("T")
 
 SLICE_S: Final = 0.001
-"""Time that passes, not CPU time. On a busy machine a slice does less work, but at least one step."""
+"""The length of a slice in wall-clock time, not CPU time. On a busy machine a slice does less work, but at least one step."""
 BATCH_SLICE_S: Final = 0.008
 """CPU time of a ``BatchSlice``: enough for about 64 registrations, and below the limit of 10 ms for a step."""
 LARGE_SLICES: Final = 100
-"""The most slices for which one request holds up a smaller one."""
+"""The maximum number of slices for which one request can delay a smaller one."""
 CHECK_EVERY: Final = 16
-"""Items between two checks of the clock."""
+"""The number of items between two checks of the clock."""
 OVERRUN_S: Final = 0.02
-"""Some steps of a request cannot be divided. After a turn with this much CPU time, the lane rests for as long as the turn took."""
+"""Some steps of a request cannot be divided. After a turn that used this much CPU time, the lane pauses for as long as the turn took."""
 MAX_REST_S: Final = 1.0
 
 _numbers: Final = count(1)
 
 
 def let_threads_interrupt_slices() -> None:
-    """Gives other threads, such as the one that writes the log, their turn during long work. Call it once, when the process starts.
+    """Shortens the GIL's switch interval, so that other threads, such as the log writer, can run during long work. Call it once, when the
+    process starts.
 
-    A thread demands the interpreter's lock only after it has waited for a whole switch interval, by default 5 ms. The event loop releases
-    the lock for an instant after each slice, which starts that wait anew. So the interval must be shorter than a slice.
+    A thread demands the GIL only after it has waited for a whole switch interval, by default 5 ms. The event loop releases the GIL for an
+    instant after each slice, which restarts that wait. The interval must therefore be shorter than a slice.
     """
     sys.setswitchinterval(SLICE_S / 2)
 
@@ -57,7 +60,7 @@ class TimeSlice:
     __slots__ = ("_end", "_request", "_used")
 
     def __init__(self, request: int = 0) -> None:
-        """``request`` is the number that ``begin_request`` gave to the request; 0 for the process's own work."""
+        """``request`` is the number that ``begin_request`` gave to the request, or 0 for the process's own work."""
         self._request = request
         self._used = 0
         self._end = perf_counter() + SLICE_S
@@ -66,7 +69,7 @@ class TimeSlice:
         return perf_counter() >= self._end
 
     async def next(self) -> None:
-        """Lets other tasks run, then begins a new slice."""
+        """Lets other tasks run, then starts a new slice."""
         lanes = _lanes(asyncio.get_running_loop())
         if self._request:
             self._used += 1
@@ -77,8 +80,8 @@ class TimeSlice:
 
 
 class BatchSlice(TimeSlice):
-    """A longer slice for a batch of writes, because each piece of a batch costs its own messages and disk sync. It counts CPU time, so a
-    busy machine does not cut the batch either. Not for a process that runs consensus."""
+    """A longer slice for a batch of writes, because each piece of a batch costs its own messages and disk sync. It counts CPU time, so that
+    a busy machine does not split the batch either. A process that runs consensus must not use it."""
 
     __slots__ = ("_cpu_end",)
 
@@ -95,12 +98,13 @@ class BatchSlice(TimeSlice):
 
 
 def may_begin_request() -> bool:
-    """Whether a request that may be long can have its first slice at once. If so, the caller uses it; else it awaits ``begin_request``."""
+    """Takes the first slice for a potentially long request if it is available immediately, and returns whether it was. If not, the caller
+    awaits ``begin_request``."""
     return _lanes(asyncio.get_running_loop()).first.take_if_free()
 
 
 async def begin_request() -> TimeSlice:
-    """Returns the first slice of a request that may be long. Does not wait while this turn has time for it."""
+    """Returns the first slice of a potentially long request. Waits only if the current turn has no time left for it."""
     number = next(_numbers)
     if not may_begin_request():
         await _lanes(asyncio.get_running_loop()).first.wait(number)
@@ -108,8 +112,11 @@ async def begin_request() -> TimeSlice:
 
 
 async def take_turn(kind: str) -> None:
-    """Waits until this turn has time for a step of this kind, such as a route. A flood of one kind gets one slice of each turn, and no
-    other kind waits behind it. Only the work before the caller's next wait counts. ``kind`` must not come from a request."""
+    """Waits until the current turn has time for a step of this kind, such as a route.
+
+    A flood of one kind gets one slice per turn, and no other kind waits behind it. Only the work before the caller's next ``await`` counts.
+    ``kind`` must not come from a request, because each kind gets a permanent lane.
+    """
     loop = asyncio.get_running_loop()
     lanes = _lanes(loop).by_kind
     if kind not in lanes:
@@ -129,7 +136,7 @@ async def in_slices(items: Iterable[T], time_slice: TimeSlice | None = None) -> 
 
 
 async def sorted_in_slices(items: Iterable[T], key: Callable[[T], Any], time_slice: TimeSlice | None = None) -> Iterator[T]:
-    """``sorted`` without a long step. Half of the work is done while the result is read, so read it in slices too."""
+    """Sorts like ``sorted``, but in slices. Half of the work is done while the result is iterated, so iterate in slices too."""
     heap: list[tuple[Any, int, T]] = []
     async for item in in_slices(items, time_slice):
         heappush(heap, (key(item), len(heap), item))
@@ -137,9 +144,10 @@ async def sorted_in_slices(items: Iterable[T], key: Callable[[T], Any], time_sli
 
 
 class TurnLimit:
-    """Runs at most ``steps`` steps in one turn of the event loop. Further ones wait in order of arrival; equal ones share a place.
+    """Runs at most ``steps`` callbacks ("steps") in one turn of the event loop. Further steps wait in order of arrival, and equal ones are
+    queued only once.
 
-    It counts steps and reads no clock, because most of them only wake a task, whose work comes later.
+    It counts steps instead of time, because most steps only wake a task, whose work comes later.
     """
 
     def __init__(self, steps: int) -> None:
@@ -155,7 +163,7 @@ class TurnLimit:
             self._waiting[step] = copy_context()
 
     def hurry(self, step: Callable[[], None]) -> None:
-        """Calls ``step`` now if it waits."""
+        """Calls ``step`` immediately if it is queued."""
         if step in self._waiting:
             self._waiting.pop(step).run(step)
 
@@ -163,7 +171,8 @@ class TurnLimit:
         self._waiting.pop(step, None)
 
     def count(self) -> None:
-        """Counts a step of a caller that has checked ``left``. The count is renewed only when it is used up, so most cost no callback."""
+        """Counts a step for a caller that has checked ``left`` itself. The budget is renewed only when it is used up, so most steps
+        schedule no callback."""
         self.left -= 1
         if not self.left:
             asyncio.get_running_loop().call_soon(self._renew)
@@ -174,33 +183,33 @@ class TurnLimit:
             step, context = self._waiting.popitem(last=False)
             try:
                 context.run(self.run, step)
-            except Exception as error:  # as in a callback of its own: the other steps go on
+            except Exception as error:  # as for any loop callback: report it, and continue with the other steps
                 asyncio.get_running_loop().call_exception_handler({"message": f"Exception in {step!r}", "exception": error})
 
 
 class _Lane:
-    """Tasks that share one slice in each turn. A task often needs only a small part of it, so the lane wakes twice as many as the last turn
-    had time for. Those that find the slice used up keep their place."""
+    """A queue of tasks that share one slice per turn. A task often needs only a small part of it, so the lane wakes twice as many tasks as
+    the last turn had time for. Those that find the slice used up keep their position."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, *, rests: bool) -> None:
         self._loop = loop
         self._rests = rests
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._woken = 0
-        """Tasks that have left ``_waiting``, but run only in the next turn. Until then, no other task may take the slice."""
+        """The number of tasks that have left ``_waiting``, but run only in the next turn. Until then, no other task may take the slice."""
         self._served = 0
         self._end = 0.0
         self._cpu_s = 0.0
         self._is_scheduled = False
 
     def take_if_free(self) -> bool:
-        """Takes a part of this turn's slice, unless others wait for it or it is used up."""
+        """Takes a part of this turn's slice, unless others wait for it or it is used up. Returns whether it did."""
         return not (self._waiting or self._woken) and self._take()
 
     async def wait(self, place: int) -> None:
-        """Returns in a later turn, with a part of its slice. The lowest place goes first."""
+        """Returns in a later turn, with a part of that turn's slice. The lowest rank goes first."""
         if not (self._waiting or self._woken):
-            await asyncio.sleep(0)  # work that is alone in its lane needs no place
+            await asyncio.sleep(0)  # work that is alone in its lane need not queue
             if self.take_if_free():
                 return
         while True:
@@ -218,7 +227,7 @@ class _Lane:
     def _take(self) -> bool:
         if not self._served:
             self._end = perf_counter() + SLICE_S
-            if self._rests:  # this clock is a system call, at which a busy machine often runs another process
+            if self._rests:  # only if needed: this clock is a system call, at which a busy machine often switches processes
                 self._cpu_s = thread_time()
             self._schedule()
         elif perf_counter() >= self._end:
@@ -246,7 +255,7 @@ class _Lane:
                 self._woken += 1
                 wanted -= 1
         if self._waiting:
-            self._schedule()  # behind the woken tasks
+            self._schedule()  # runs after the woken tasks
 
 
 class _Lanes(NamedTuple):
@@ -257,6 +266,6 @@ class _Lanes(NamedTuple):
     by_kind: dict[str, _Lane]
 
 
-@lru_cache(maxsize=16)  # an agent has one event loop; a program that embeds agents may have more
+@lru_cache(maxsize=16)  # an agent has one event loop; an application that embeds agents may have more
 def _lanes(loop: asyncio.AbstractEventLoop) -> _Lanes:
     return _Lanes(_Lane(loop, rests=False), _Lane(loop, rests=True), _Lane(loop, rests=True), _Lane(loop, rests=True), {})

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 
 @asynccontextmanager
 async def timeout_in_steps(steps_s: Iterator[float]) -> AsyncIterator[None]:
-    """As ``asyncio.timeout`` for the sum of the steps. Each step is taken from the iterator when the one before has passed, so a generator
-    can decide then whether to go on. The time by which the event loop is late for a step does not count."""
+    """Works like ``asyncio.timeout`` for the sum of the steps. Each step is taken from the iterator when the previous one has elapsed, so a
+    generator can decide then whether to continue. The time by which the event loop is late for a step does not count."""
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle | None = None
 

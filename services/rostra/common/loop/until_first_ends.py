@@ -1,7 +1,7 @@
-"""Runs the tasks of one stream until the first of them ends.
+"""Runs the tasks of one stream until the first of them finishes.
 
-This is not a ``TaskGroup``. If a task is cancelled in the same turn in which a child of its group fails, the group raises only the child's
-error (seen with Python 3.11). A loop that handles the error and continues would then never stop.
+This is not a ``TaskGroup``. If a task is cancelled in the same loop iteration in which a child of its group fails, the group raises only
+the child's error (seen with Python 3.11). A loop that handles the error and continues would then never stop.
 """
 
 from __future__ import annotations
@@ -14,8 +14,10 @@ from rostra.errors import RostraError
 
 
 async def run_until_first_ends(**works: Coroutine[Any, Any, None]) -> None:
-    """Runs each coroutine in a task with the name of its keyword. When the first one ends, cancels the others and waits for them. If tasks
-    failed, raises one error; an error that is not a ``RostraError`` comes first. A cancellation from outside is never lost."""
+    """Runs each coroutine in a task that is named after its keyword. When the first one finishes, cancels the others and waits for them.
+
+    If tasks failed, raises one of their errors, preferring one that is not a ``RostraError``. A cancellation from outside is never lost.
+    """
     tasks = [asyncio.create_task(work, name=name) for name, work in works.items()]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -1,8 +1,9 @@
-"""Keeps gRPC going while the event loop is busy (docs/design/gateway.md#scheduling-expensive-requests).
+"""Keeps gRPC responsive while the event loop is busy (docs/design/gateway.md#scheduling-expensive-requests).
 
-For each finished operation, a thread of ``grpc.aio`` writes one byte to a socket. Its callback reads one byte, and the loop calls it once
-in each turn. So with more operations than turns, the socket is full after about 280 bytes. Linux lets the thread go on only when three
-quarters of them are read. For those 200 turns, no call of the process makes progress, and a leader loses its lease.
+For each finished operation, a thread of ``grpc.aio`` writes one byte to a wake-up socket. gRPC's callback reads one byte, and the loop
+calls it once per iteration. With more operations than iterations, the socket is therefore full after about 280 bytes. Linux unblocks the
+thread only when three quarters of them have been read. For those 200 iterations, no call of the process makes progress, and a leader loses
+its lease.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from functools import partial
 from typing import Any, Final
 
 MAX_IN_TURN: Final = 1024
-"""More bytes than the socket holds. The limit ends the turn if the thread keeps writing."""
+"""This exceeds the number of bytes that the socket holds. It only stops the draining if the thread keeps writing."""
 
 
 def take_all_wake_ups(loop: asyncio.AbstractEventLoop) -> None:
@@ -31,7 +32,8 @@ def take_all_wake_ups(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def _is_method_of_grpc(function: object) -> bool:
-    """Judges by the class of the method's object. Before grpcio 1.66, the method itself is built in, and names no module."""
+    """Whether the function is a method of a gRPC object. It checks the object's class, because before grpcio 1.66 the method itself is
+    built in, and names no module."""
     return type(getattr(function, "__self__", None)).__module__.startswith("grpc.")
 
 

@@ -1,7 +1,10 @@
-"""The records of access control, and the commands that change them (https://developer.hashicorp.com/consul/docs/security/acl).
+"""The ACL records, and the log commands that change them (https://developer.hashicorp.com/consul/docs/security/acl).
 
-Records are immutable. In the catalog, a link has only the ID of its policy or role. Answers also have the present name, and leave out links
-to records that are gone. So a renamed or deleted policy changes no token.
+Records are immutable. In the catalog, a ``Link`` to a policy or role has only its ID. Responses add the current name, and omit references
+to deleted records. Renaming or deleting a policy therefore changes no token.
+
+A cluster that admits its nodes also stores its invitations and members as tokens with additional fields. A member is a node with an agent,
+or an "edge", which has no gossip: a DNS or gateway replica, or a linked cluster.
 """
 
 from __future__ import annotations
@@ -22,11 +25,11 @@ MANAGEMENT_POLICY: Final = f"{RESERVED}01"
 READ_ONLY_POLICY: Final = f"{RESERVED}02"
 ANONYMOUS_TOKEN: Final = f"{RESERVED}02"
 ANONYMOUS_SECRET: Final = "anonymous"  # noqa: S105 (everybody knows it)
-"""A request without a token has this one."""
+"""The secret that a request without a token is treated as having."""
 
 
 class AccessKind(enum.IntEnum):
-    """A kind of record. The value is the number in the contract."""
+    """A kind of record. The value is the number in the protobuf enum."""
 
     POLICY = 1
     ROLE = 2
@@ -36,7 +39,7 @@ class AccessKind(enum.IntEnum):
 
 
 class Link(Struct, frozen=True, gc=False):
-    """A policy or role that a token or role links to."""
+    """A reference from a token or role to a policy or role."""
 
     id: str = ""
     name: str = ""
@@ -57,7 +60,7 @@ class NodeIdentity(Struct, frozen=True, gc=False):
 
 
 class TemplatedPolicy(Struct, frozen=True, gc=False):
-    """Grants the rules that a template makes for a name. Without datacenters, they are valid in all of them."""
+    """Grants the rules that a template generates for a name. Without datacenters, they are valid in all of them."""
 
     template: str
     name: str = ""
@@ -65,7 +68,7 @@ class TemplatedPolicy(Struct, frozen=True, gc=False):
 
 
 class Policy(Struct, frozen=True, gc=False):
-    """Rules in HCL or JSON, as they were written. Without datacenters, they are valid in all of them. ``origin``: see ``Copied``."""
+    """Rules in HCL or JSON, as they were written. Without datacenters, they are valid in all of them. For ``origin``, see ``Copied``."""
 
     id: str
     name: str
@@ -93,20 +96,21 @@ class Role(Struct, frozen=True, gc=False):
 
 
 class Invitation(Struct, frozen=True, gc=False):
-    """Which machines an invitation admits. ``max_uses`` 0: any number. Each of them gets ``policies`` on its own token."""
+    """The terms of an invitation to join the cluster. A ``max_uses`` of 0 means no limit. Each admitted machine gets ``policies`` on its
+    own token."""
 
     for_servers: bool = False
     max_uses: int = 0
     uses: int = 0
     policies: tuple[Link, ...] = ()
     for_edges: bool = False
-    """It admits only replicas of DNS and the gateway."""
+    """Whether it admits only DNS and gateway replicas."""
     link: str = ""
-    """The name of the link that it admits instead of machines."""
+    """The name of the cluster link that it admits instead of machines."""
 
 
 class Membership(Struct, frozen=True, gc=False):
-    """What the servers know of an admitted node. The fields are described at ``AclMembership`` in acl.proto."""
+    """What the servers know about an admitted node. The fields are described at ``AclMembership`` in acl.proto."""
 
     is_server: bool = False
     invitation_id: str = ""
@@ -121,7 +125,7 @@ class Membership(Struct, frozen=True, gc=False):
 
 
 class AdmittedNode(Struct, frozen=True):
-    """A node in a list. The fields are described at ``AdmittedNode`` in acl.proto."""
+    """An entry in the list of admitted nodes. The fields are described at ``AdmittedNode`` in acl.proto."""
 
     name: str
     is_server: bool
@@ -130,7 +134,7 @@ class AdmittedNode(Struct, frozen=True):
     invitation_id: str
     state: str
     policies: tuple[Link, ...] | None = ()
-    """None: the server is too old to tell."""
+    """The node's policies, or None if the server is too old to report them."""
     is_edge: bool = False
     is_link: bool = False
 
@@ -158,20 +162,20 @@ class Token(Struct, frozen=True, gc=False):
     invitation: Invitation | None = None
     membership: Membership | None = None
     account: str = ""
-    """The person who has signed on, as ``ISSUER#SUB``. An issuer has no ``#``."""
+    """The user who logged in by single sign-on, as ``ISSUER#SUB``. An issuer contains no ``#``."""
 
     def __repr__(self) -> str:
-        """Without the secret, so that it gets into no log or error."""
+        """Omits the secret, so that it cannot leak into a log or an error."""
         return f"Token({self.accessor_id!r})"
 
     @property
     def links(self) -> Hashable:
-        """All of the token that its permissions follow from."""
+        """All fields that determine the token's permissions."""
         return (self.policies, self.roles, self.service_identities, self.node_identities, self.templated_policies)
 
     @property
     def offered_policies(self) -> tuple[Link, ...]:
-        """The policies that an invitation gives to nodes. The token itself gets no right from them."""
+        """The policies that an invitation gives to nodes. The token itself gets no permissions from them."""
         return () if self.invitation is None else self.invitation.policies
 
     @property
@@ -191,7 +195,7 @@ class Token(Struct, frozen=True, gc=False):
 
     @property
     def invited_link(self) -> str:
-        """The name of the link that this invitation admits; empty for any other token."""
+        """The name of the link that this invitation admits, or an empty string for any other token."""
         return "" if self.invitation is None else self.invitation.link
 
     def is_expired(self, time_ns: int) -> bool:
@@ -200,8 +204,8 @@ class Token(Struct, frozen=True, gc=False):
 
 
 class AuthMethod(Struct, frozen=True):
-    """How to verify the credentials of another system. ``config`` is a JSON object with the settings of the type. Tokens expire after
-    ``max_token_ttl_ns``, if it is not 0. ``token_name_format`` is their name, with variables."""
+    """A method to verify the credentials of another system. ``config`` is a JSON object with the settings for its type. The tokens that it
+    creates expire after ``max_token_ttl_ns``, unless that is 0. ``token_name_format`` is the template for their names."""
 
     name: str
     type: str
@@ -215,13 +219,13 @@ class AuthMethod(Struct, frozen=True):
     token_name_format: str = ""
 
     def __repr__(self) -> str:
-        """Without the configuration, which can have credentials."""
+        """Omits the configuration, which can contain credentials."""
         return f"AuthMethod({self.name!r})"
 
 
 class BindingRule(Struct, frozen=True):
-    """What a login through the auth method gets, if the selector matches the verified identity. ``template_variable`` is the name for a
-    templated policy; ``bind_name`` is its template then."""
+    """A rule that grants permissions to a login through the auth method, if the selector matches the verified identity. For a templated
+    policy, ``bind_name`` is the template, and ``template_variable`` is the name to fill in."""
 
     id: str
     auth_method: str
@@ -237,13 +241,14 @@ class BindingRule(Struct, frozen=True):
 AccessRecord: TypeAlias = Policy | Role | Token | AuthMethod | BindingRule
 
 Copied: TypeAlias = Policy | Role | Token
-"""The records that a secondary datacenter copies from the primary one. In a copy, ``origin`` is the primary datacenter. It is empty in a
-record that was made here."""
+"""The records that a secondary datacenter replicates from the primary one. In a copy, ``origin`` is the primary datacenter. It is empty in
+a record that was created locally."""
 
 
 class Replication(Struct, frozen=True):
-    """How the copies of a secondary datacenter are. ``primary`` is empty in the primary or only datacenter. Everything is copied up to its
-    log index ``index``. Times are in nanoseconds since 1970, 0 for never. ``success_age_ms`` is 0 if unknown."""
+    """The status of ACL replication in a secondary datacenter. ``primary`` is empty in the primary or only datacenter. Everything up to the
+    primary's log index ``index`` has been copied. Times are in nanoseconds since 1970, with 0 for never. ``success_age_ms`` is 0 if it is
+    unknown."""
 
     primary: str = ""
     is_running: bool = False
@@ -256,7 +261,8 @@ class Replication(Struct, frozen=True):
 
 
 class Bootstrap(Struct, frozen=True):
-    """When the last management token was made by ``BeginAccess``. ``modify_index`` is the reset index, which permits the next one."""
+    """Records the last ACL bootstrap, in which ``BeginAccess`` created a management token. ``modify_index`` is the reset index, which
+    permits another bootstrap."""
 
     accessor_id: str
     create_index: int = 0
@@ -264,7 +270,7 @@ class Bootstrap(Struct, frozen=True):
 
 
 class Secrets(Struct, frozen=True):
-    """The present secrets of a cluster that admits its nodes. ``since_ns`` is the time of the log at which it got the first ones."""
+    """The current secrets of a cluster that admits its nodes. ``since_ns`` is the log time at which it got its first secrets."""
 
     cluster_secrets: ClusterSecrets
     create_index: int = 0
@@ -288,8 +294,11 @@ class RemoveAccess(Struct, frozen=True):
 
 
 class BeginAccess(Struct, frozen=True):
-    """Creates the built-in records that are missing, and a management token if one is given. If the token is ``configured``, it is ignored
-    if its secret is known. Else it must be the first, or ``reset_index`` must be that of the last one."""
+    """Bootstraps ACLs: creates the missing built-in records, and a management token if one is given.
+
+    A ``configured`` token, which comes from a server's configuration, is ignored if its secret already exists. Any other token must be the
+    first, or ``reset_index`` must match the last bootstrap.
+    """
 
     token: Token | None = None
     configured: bool = False
@@ -301,9 +310,11 @@ class ExpireTokens(Struct, frozen=True):
 
 
 class AdmitNode(Struct, frozen=True):
-    """Stores the token of a node, and counts a use of the invitation; a server needs none for its own token. ``replaced_index`` is the
-    modify index of the token that the node's name has now, or 0. ``date_ns`` takes the place of the entry's time; it is set only if that
-    is ahead."""
+    """Stores the token of a node, and counts a use of the invitation. A server needs no invitation for its own token.
+
+    ``replaced_index`` is the modify index of the token that this node name currently has, or 0. ``date_ns`` is used instead of the log
+    entry's time; it is set only if that time is ahead.
+    """
 
     token: Token
     invitation_id: str = ""
@@ -312,7 +323,7 @@ class AdmitNode(Struct, frozen=True):
 
 
 class NoteMember(Struct, frozen=True):
-    """Replaces the membership in the token of a node, if that is still the one with this create index."""
+    """Replaces the membership in a node's token, provided that the token still has this create index."""
 
     accessor_id: str
     create_index: int
@@ -320,7 +331,8 @@ class NoteMember(Struct, frozen=True):
 
 
 class SetSecrets(Struct, frozen=True):
-    """Replaces the secrets. Their epoch must follow the present one, so of two changes that were decided at once, one is refused."""
+    """Replaces the cluster secrets (``heritage``). Their epoch (generation number) must follow the current one, so one of two concurrent
+    changes is refused."""
 
     heritage: ClusterSecrets
 
@@ -329,19 +341,23 @@ AccessCommand: TypeAlias = SetAccess | RemoveAccess | BeginAccess | ExpireTokens
 
 
 class OidcCallback(Struct, frozen=True):
-    """The parameters with which a provider has sent the browser back, and the nonce with which the client began."""
+    """The parameters with which an OIDC provider redirected the browser back, and the nonce with which the client started the login."""
 
     state: str
     code: str
     client_nonce: str
     iss: str | None = None
-    """Empty: the provider sent none. None: the client does not pass it on, as those of version 0.4."""
+    """The issuer. Empty if the provider sent none; None if the client does not forward it, like clients of version 0.4."""
     error: str = ""
 
 
 class TokenGrants(Struct, frozen=True):
-    """What a token may do: the token without its secret, its roles, the policies of both, and how the server decides. The last three name
-    what it may see of nodes, services and checks, of sessions, and of keys. Tokens with the same name see the same; empty: everything."""
+    """Everything that determines a token's permissions: the token without its secret, its roles, the policies of both, and the server's ACL
+    settings.
+
+    The ``visible_…`` fields identify what it may read of nodes, services and checks, of sessions, and of keys. Tokens with the same
+    identifier see the same records. An empty identifier means everything.
+    """
 
     token: Token
     policies: tuple[Policy, ...] = ()
@@ -354,7 +370,7 @@ class TokenGrants(Struct, frozen=True):
 
 
 class Expansion(Struct, frozen=True):
-    """What the permissions of a token follow from: its roles, the policies of both, and the settings of the server that has answered."""
+    """The sources of a token's permissions: its roles, the policies of both, and the settings of the server that responded."""
 
     policies: tuple[Policy, ...]
     roles: tuple[Role, ...]
@@ -364,12 +380,12 @@ class Expansion(Struct, frozen=True):
 
 
 def digest(secret: str) -> bytes:
-    """What secrets are found by, so that the time of a search says nothing about them."""
+    """Returns the hash by which a secret is looked up, so that the timing of a lookup reveals nothing about secrets."""
     return blake2b(secret.encode(), digest_size=32).digest()
 
 
 def change_hash(record: Policy | Role | Token) -> str:
-    """Differs if the record was changed. The same as in Consul 1.8.7."""
+    """Returns a hash of the record's content that changes when the record does. It is the same as in Consul 1.8.7."""
     return b64encode(digest("".join(_hashed(record)))).decode()
 
 

@@ -1,6 +1,7 @@
-"""The limits for the records of access control, like ``rules`` for the catalog. The texts are those of Consul 1.8.7.
+"""Validates ACL records before they are proposed to the log, as ``rules`` does for the catalog. The error texts are those of Consul 1.8.7.
 
-One limit is wider than in Consul: names in identities may have capitals and dots, because registered services and nodes have such names.
+One limit is less strict than in Consul: names in identities may have capitals and dots, because registered services and nodes have such
+names.
 """
 
 from __future__ import annotations
@@ -45,7 +46,8 @@ NEUTRAL_VALUES: Final[Mapping[str, Mapping[str, object]]] = {
         "JWTValidationPubKeys": [], "BoundIssuer": "", "ExpirationLeeway": 0, "NotBeforeLeeway": 0,
     },
 }  # fmt: skip
-"""Further keys of Consul, each with the value that asks for what rostra does anyway. Only that value and null are accepted."""
+"""Additional configuration keys of Consul, each with the value that selects what rostra does anyway. Only that value and null are
+accepted."""
 REQUIRED_KEYS: Final = {
     "kubernetes": ("Host", "CACert", "ServiceAccountJWT"),
     "oidc": ("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs"),
@@ -103,8 +105,11 @@ def check_access_record(record: AccessRecord) -> None:
 
 
 def level_of_record(record: AccessRecord) -> int:
-    """The level that the values in a record need. Version 0.2 refuses a backup with a "/" in the name of a policy. A copy with a newer
-    template needs no level, because a refused copy would hold up all others."""
+    """Returns the command level (the version of the log format that all servers must understand) that the record's values require.
+
+    For example, version 0.2 refuses a backup with a "/" in the name of a policy. A replicated record with a newer template requires no
+    level, because refusing it would block the replication of all others.
+    """
     match record:
         case Policy():
             is_new = "/" in record.name
@@ -124,7 +129,7 @@ def level_of_record(record: AccessRecord) -> int:
 
 
 def check_access_name(name: str, kind: str, longest: int = MAX_NAME_LENGTH) -> None:
-    """Checks the name of a record. ``kind`` is its kind in the error."""
+    """Checks the name of a record. ``kind`` names the type of record in the error."""
     if not name:
         raise BadRequest(f"Invalid {kind}: no Name is set", field="Name")
     if len(name) > longest or not (_POLICY_NAME if kind == "Policy" else _NAME).fullmatch(name):
@@ -137,7 +142,7 @@ def is_uuid(text: str) -> bool:
 
 
 def check_lookup(text: str, kind: str) -> None:
-    """Checks the ID in a search for a record, with the text that Consul has for it."""
+    """Checks the ID in a lookup of a record, with Consul's error text."""
     if len(text) != UUID_LENGTH:
         raise BadRequest(f"failed acl {kind} lookup: index error: UUID must be {UUID_LENGTH} characters", field="ID")
     if not is_uuid(text):
@@ -201,8 +206,11 @@ def _check_auth_method(method: AuthMethod) -> None:
 
 
 def config_of(method: AuthMethod) -> Mapping[str, object]:
-    """The settings of an auth method. As in Consul, their names may be written in any case; here they are as in ``CONFIG_KEYS``.
-    Mappings may be a list of maps, which is what tools make of a block in HCL; here they are one map."""
+    """Returns the normalized settings of an auth method.
+
+    As in Consul, keys may be written in any letter case; the result has them as in ``CONFIG_KEYS``. Claim mappings may be a list of maps,
+    which is how tools convert an HCL block; the result merges them into one map.
+    """
     config = _as_written(method)
     for name in MAPPINGS:
         maps = config.get(name)
@@ -254,12 +262,12 @@ def _check_binding_rule(rule: BindingRule) -> None:
 
 
 def variables_in(name: str) -> list[str]:
-    """The variables in a name of a binding rule, like ``value.user``."""
+    """Returns the variables in a binding rule's name, such as ``value.user``."""
     return [found[2:-1].strip() for found in _VARIABLE.findall(name)]
 
 
 def fill_variables(name: str, identity: Mapping[str, Mapping[str, object]], *, lower: bool = False) -> str:
-    """Replaces the variables by their values in a verified identity. Missing ones are empty. ``lower``: in lower case."""
+    """Replaces the variables with their values in a verified identity, in lower case if ``lower`` is set. Missing values are empty."""
 
     def value(found: re.Match[str]) -> str:
         group, _, key = found[0][2:-1].strip().partition(".")
@@ -270,24 +278,24 @@ def fill_variables(name: str, identity: Mapping[str, Mapping[str, object]], *, l
 
 
 def token_name(method: AuthMethod, identity: Mapping[str, Mapping[str, object]]) -> str:
-    """The name of the token for a login."""
+    """Returns the name of the token for a login."""
     own = method_variables(method)
     name = _VARIABLE.sub(lambda found: own.get(found[0][2:-1].strip()) or fill_variables(found[0], identity), method.token_name_format)
     return as_token_name(name)
 
 
 def as_token_name(text: str) -> str:
-    """Makes one line of a claim. It is only a label, so a long one is cut."""
+    """Converts a claim to one printable line. A token name is only a label, so a long one is truncated."""
     return "".join(each if each.isprintable() else "\N{REPLACEMENT CHARACTER}" for each in text[:MAX_ROLE_NAME_LENGTH])
 
 
 def method_variables(method: AuthMethod) -> Mapping[str, str]:
-    """The variables that only the name of a token may have."""
+    """Returns the variables that are available only in a token name."""
     return {"auth_method_type": method.type, "auth_method_name": method.name}
 
 
 def known_variables(method: AuthMethod) -> Set[str]:
-    """The variables that a login through the auth method sets."""
+    """Returns the variables that a login through the auth method sets."""
     if method.type == "kubernetes":
         return frozenset({"serviceaccount.namespace", "serviceaccount.name", "serviceaccount.uid"})
     mappings = config_of(method).get("ClaimMappings")

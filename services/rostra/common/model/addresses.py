@@ -1,4 +1,4 @@
-"""Formats addresses, and says which networks are private."""
+"""Formats and compares network addresses, and lists the private networks."""
 
 from __future__ import annotations
 
@@ -8,21 +8,22 @@ from typing import Final
 PRIVATE_NETWORKS: Final = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
 """RFC 1918, RFC 6598 and RFC 4193."""
 NOT_PUBLIC_NETWORKS: Final = ("127.0.0.0/8", "::1/128", *PRIVATE_NETWORKS, "169.254.0.0/16", "fe80::/10")
-"""The private networks, and those of one machine or link."""
+"""The private networks, plus the loopback and link-local ones."""
 
 
 def host_port(host: str, port: int | str) -> str:
-    """``host:port``, with an IPv6 address in brackets (RFC 3986 section 3.2.2)."""
+    """Returns ``host:port``, with an IPv6 address in brackets (RFC 3986 section 3.2.2)."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def same_host(one: str, other: str) -> bool:
-    """Gossip writes an IPv6 address in its shortest form and without a zone. An agent writes it as it was configured."""
+    """Whether two texts denote the same host. Gossip writes an IPv6 address in its shortest form and without a zone, while an agent writes
+    it as it was configured."""
     return one == other or _plain(one) == _plain(other)
 
 
 def reachable_ip(text: str) -> str:
-    """Returns the IP address in its shortest form. Empty if the text is no IP address, or stands for all addresses of a machine."""
+    """Returns the IP address in its shortest form. Returns an empty string if the text is not an IP address, or is the wildcard address."""
     try:
         address = ipaddress.ip_address(_plain(text))
     except ValueError:

@@ -1,4 +1,9 @@
-"""What servers, joining nodes and backups share about admission (docs/design/admission.md)."""
+"""The constants and types for admission, by which a node joins a secure cluster and gets its certificate (docs/design/admission.md).
+Servers, joining nodes and backups share them.
+
+"Authority" in names means the cluster's CA. The "epoch" is the generation number of the cluster secrets, which each rotation step raises. A
+"link" is another cluster that is admitted to read this one.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +20,14 @@ from rostra.common.model.members import Member
 from rostra.common.model.servers import host_in
 
 ADMISSION_TAG: Final = "admit"
-"""The gossip tag of a server that issues certificates: ``PORT:AUTHORITY``."""
+"""The gossip tag of a server that issues certificates: ``PORT:AUTHORITY``, the admission port and the CA's short fingerprint."""
 ADMISSION_HOST_TAG: Final = "admit_host"
-"""The gossip tag with the IP address of the admission port, if it is not that of the member. Versions before 0.6 ignore it."""
+"""The gossip tag with the IP address of the admission port, if it differs from the member's. Versions before 0.6 ignore it."""
 EPOCH_TAG: Final = "epoch"
-"""The gossip tag of a server with the epoch of the secrets in its log."""
+"""The gossip tag in which a server announces the epoch of the secrets in its log."""
 NODE_URI: Final = "rostra:node:"
-"""With the node's name in lower case, an alternative name in its certificate. Servers before version 0.4 leave it out."""
+"""The prefix of a subject alternative name in a node's certificate; the node's name in lower case follows. Servers before version 0.4 omit
+it."""
 LINK_PREFIX: Final = "link-"
 """A link is admitted as a member with this prefix before its name."""
 LINK_HOST: Final = "link.invalid"
@@ -29,29 +35,30 @@ LINK_HOST: Final = "link.invalid"
 LINK_DATACENTER: Final = "@link"
 """The datacenter of a link's node identity. No cluster can have this name, so the identity grants nothing."""
 MAX_FORMER: Final = 6
-"""So many former authorities are kept, with their bridges. All secrets must fit into one line of the admission port."""
+"""The maximum number of former CAs that are kept, with their bridge certificates. All secrets must fit into one line of the admission
+protocol."""
 BEGUN_ANEW: Final = "the servers have begun a new cluster, and rostra snapshot restore brings the lost one back"
-"""The end of the refusal of a node that belongs to an earlier cluster with the same CA."""
+"""The end of the error for a node that belongs to an earlier cluster with the same CA."""
 MAX_CLAIMS: Final = 256
-"""In one call of ``CheckMembers``."""
+"""The maximum number of members that one call of ``CheckMembers`` may check."""
 EDGE_REPORT_S: Final = 60.0
-"""A replica reports this often, because gossip does not show whether it runs."""
+"""How often a DNS or gateway replica reports to the servers. It is not a gossip member, so nothing else shows whether it runs."""
 HEARTBEAT_S: Final = 15.0
 """Between its reports, a replica sends a heartbeat this often."""
 HEARTBEAT_TIMEOUT_S: Final = 35.0
-"""A replica is silent after this time without a heartbeat. It leaves time to try several servers that hang."""
+"""A replica counts as silent after this time without a heartbeat. This leaves time to try several servers that hang."""
 AWAITS_RESTORE: Final = "the cluster is empty and awaits the restore of a backup: run rostra status on a server"
 
 
 class Issuer(NamedTuple):
-    """A server that issues certificates. ``address`` is its admission port; ``authority`` is the start of its authority's fingerprint."""
+    """A server that issues certificates. ``address`` is its admission port; ``authority`` is the start of its CA's fingerprint."""
 
     address: str
     authority: str
 
 
 class NodeRemoval(Struct, frozen=True):
-    """What the removal of a node has found. The fields are described at ``RemoveAdmittedNodeResponse`` in acl.proto."""
+    """The result of removing a node. The fields are described at ``RemoveAdmittedNodeResponse`` in acl.proto."""
 
     was_admitted: bool
     is_server: bool
@@ -63,8 +70,8 @@ class NodeRemoval(Struct, frozen=True):
 
 
 class ClusterSecrets(Struct, frozen=True, rename="pascal", omit_defaults=True):
-    """The secrets that the servers share, which is all that a new one needs. Certificates and keys are in PEM. The fields are described
-    at ``ClusterSecrets`` in command.proto. ``epoch`` is 0 until the log has them."""
+    """The secrets that the servers share, which are all that a new server needs. Certificates and keys are in PEM. The fields are described
+    at ``ClusterSecrets`` in command.proto. ``epoch`` is 0 until the secrets are in the log."""
 
     authority: str
     authority_key: str
@@ -80,12 +87,12 @@ class ClusterSecrets(Struct, frozen=True, rename="pascal", omit_defaults=True):
 
     @property
     def trusted(self) -> tuple[str, ...]:
-        """The authorities whose certificates are accepted."""
+        """The CAs whose certificates are accepted."""
         return (self.authority, *self.former_authorities[: self.trusts_former])
 
     @property
     def fingerprints(self) -> tuple[bytes, ...]:
-        """The fingerprints of the present authority and of the former ones."""
+        """The fingerprints of the current CA and of the former ones."""
         return tuple(map(fingerprint_of, (self.authority, *self.former_authorities)))
 
     def __repr__(self) -> str:
@@ -101,7 +108,7 @@ class SecretDates(Struct, frozen=True):
     backup_key_ns: int = 0
 
     def after_change(self, old: ClusterSecrets, new: ClusterSecrets, date_ns: int) -> SecretDates:
-        """Gives this date to each secret that differs."""
+        """Returns the dates with ``date_ns`` for each secret that has changed."""
         return SecretDates(
             first_ns=self.first_ns,
             gossip_key_ns=self.gossip_key_ns if new.gossip_keys[:1] == old.gossip_keys[:1] else date_ns,
@@ -111,33 +118,33 @@ class SecretDates(Struct, frozen=True):
 
 
 def fingerprint_of(authority: str) -> bytes:
-    """The SHA-256 of one certificate in PEM, as in an invitation."""
+    """Returns the SHA-256 of one PEM certificate, as used in an invitation."""
     return hashlib.sha256(base64.b64decode(authority.split("-----")[2])).digest()
 
 
 def epoch_of(server: Member) -> int:
-    """What its tag says; 0 if nothing. It proves nothing."""
+    """Returns the epoch in the server's gossip tag, or 0 if there is none. The tag is not authenticated."""
     text = server.tags.get(EPOCH_TAG, "")
     return int(text) if text.isascii() and text.isdecimal() and len(text) <= 20 else 0
 
 
 def is_before_reports(tags: Mapping[str, str]) -> bool:
-    """Whether the agent has a version with admission that neither fetches gossip keys nor has the secrets in its log."""
+    """Whether the agent runs version 0.3, which has admission, but neither fetches gossip keys nor stores the secrets in its log."""
     return tags.get("build", "").startswith("0.3.")
 
 
 def short_fingerprint(fingerprint: bytes) -> str:
-    """Tells authorities apart. It proves nothing."""
+    """Returns a short form that distinguishes CAs. It is too short to authenticate one."""
     return fingerprint[:8].hex()
 
 
 def issuer_of(server: Member) -> Issuer | None:
-    """None if the server issues no certificates."""
+    """Parses the server's admission tags. Returns None if it issues no certificates."""
     port, _, authority = server.tags.get(ADMISSION_TAG, "").partition(":")
     is_port = port.isascii() and port.isdecimal() and len(port) <= 5 and 0 < int(port) < 65536
     return Issuer(host_port(host_in(server, ADMISSION_HOST_TAG), port), authority) if is_port else None
 
 
 def node_accessor(node: str) -> str:
-    """The accessor ID of the token of an admitted node. It follows from the name, so a name has at most one such token."""
+    """Returns the accessor ID of an admitted node's token. It is derived from the name, so a name has at most one such token."""
     return str(uuid.uuid5(uuid.NAMESPACE_URL, NODE_URI + node.lower()))

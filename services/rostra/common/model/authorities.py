@@ -1,4 +1,4 @@
-"""The authorities of a cluster that issues certificates, as programs fetch them."""
+"""The CA certificates ("authorities") of a cluster that issues certificates, in the form in which applications fetch them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from msgspec import Struct
 
 
 class Authority(Struct, frozen=True):
-    """``digest`` is the SHA-1 of the certificate, by which Consul names a root. ``is_active``: it has issued this node's certificate."""
+    """One CA certificate. ``digest`` is its SHA-1, by which Consul identifies a root. ``is_active`` is true if it issued this node's
+    certificate."""
 
     pem: str
     digest: bytes
@@ -21,7 +22,7 @@ class Authority(Struct, frozen=True):
 
 
 class Authorities(Struct, frozen=True):
-    """``index`` is above 0, and changes when the list does."""
+    """The list of CAs. ``index`` is above 0, and changes when the list does."""
 
     index: int
     all: tuple[Authority, ...]

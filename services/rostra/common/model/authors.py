@@ -1,4 +1,5 @@
-"""Who caused a command of the log (docs/design/catalog.md#authors). It is only recorded: no outcome of a command depends on it."""
+"""The author of a log command: the token or component that caused it (docs/design/catalog.md#authors). The author is only recorded; the
+outcome of a command never depends on it."""
 
 from __future__ import annotations
 
@@ -14,11 +15,11 @@ from rostra.v1 import command_pb2, common_pb2
 
 AUTHOR_LEVEL: Final = 3
 KEPT: Final = 256
-"""Authors that are kept ready, because the same few write again and again."""
+"""The number of cached authors. The same few authors write again and again."""
 
 
 class AuthorKind(enum.IntEnum):
-    """The numbers are those of ``AuthorKind`` in the contract."""
+    """The kind of an author. The numbers match ``AuthorKind`` in the protobuf contract."""
 
     UNKNOWN = 1
     ANONYMOUS = 2
@@ -29,7 +30,7 @@ class AuthorKind(enum.IntEnum):
 
 
 class EarlierCheck(Struct, frozen=True, gc=False):
-    """The change of a check in an earlier log entry."""
+    """A reference to the change of a check in an earlier log entry."""
 
     index: int
     node: str
@@ -37,8 +38,12 @@ class EarlierCheck(Struct, frozen=True, gc=False):
 
 
 class Author(Struct, frozen=True, gc=False):
-    """``accessor_id`` names the token that the server has judged. With ``ordered``, an agent made that change by order of this author.
-    ``name`` and ``account`` are those of the token when the command was applied. They are not in the log: each server has the token."""
+    """The author of a command. ``accessor_id`` identifies the token that the server authorized. If ``ordered`` is set, an agent made that
+    earlier change on this author's order.
+
+    ``name`` and ``account`` are those of the token when the command was applied. They are not in the log, because each server has the
+    token.
+    """
 
     kind: AuthorKind
     accessor_id: str = ""
@@ -56,20 +61,21 @@ _KINDS: Final = {kind.value: kind for kind in AuthorKind}
 
 @lru_cache(KEPT)
 def client_author(accessor_id: str, is_agent: bool = False) -> Author:
-    """The author of a client's write. ``accessor_id`` is empty without access control. ``is_agent``: an agent syncs its own node."""
+    """Returns the author of a client's write. ``accessor_id`` is empty without access control. ``is_agent`` means that an agent is syncing
+    its own node."""
     accessor_id = "" if accessor_id == ANONYMOUS_TOKEN else accessor_id
     return Author(AuthorKind.AGENT if is_agent else AuthorKind.TOKEN if accessor_id else AuthorKind.ANONYMOUS, accessor_id)
 
 
 @lru_cache(KEPT)
 def named(author: Author, name: str, account: str) -> Author:
-    """The author with the name and the account of its token."""
+    """Returns the author with the name and the account of its token."""
     return replace(author, name=name, account=account)
 
 
 @lru_cache(KEPT)
 def encode_author(author: Author) -> bytes:
-    """A ``Command`` with only the author. Appended to an encoded command, it sets that field."""
+    """Encodes a ``Command`` that has only the author. Appending the result to an encoded command sets that field."""
     message = command_pb2.Author(kind=common_pb2.AuthorKind.ValueType(author.kind), accessor_id=author.accessor_id)
     if (ordered := author.ordered) is not None:
         message.ordered.MergeFrom(command_pb2.EarlierCheck(index=ordered.index, node=ordered.node, check_id=ordered.check_id))
@@ -77,7 +83,7 @@ def encode_author(author: Author) -> bytes:
 
 
 def author_from_proto(message: command_pb2.Author) -> Author:
-    """An absent author is unknown, and so is a kind of a newer version."""
+    """Decodes an author. A missing author, or a kind from a newer version, gives ``UNKNOWN``."""
     author = _shared(message.kind, message.accessor_id)
     if not message.HasField("ordered"):
         return author

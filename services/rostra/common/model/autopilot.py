@@ -27,15 +27,15 @@ class AutopilotConfiguration(Struct, frozen=True):
 
 
 class AutopilotChange(Struct, frozen=True):
-    """Replaces the configuration. If ``only_at_index`` is set, only if the configuration was last written at that index."""
+    """Replaces the configuration. If ``only_at_index`` is set, it does so only if the configuration was last written at that index."""
 
     configuration: AutopilotConfiguration
     only_at_index: int | None = None
 
 
 class AutopilotServer(Struct, frozen=True):
-    """One server as the leader sees it. ``last_contact_ms`` is None if the leader never heard from it. ``stable_since_ns`` counts from
-    1970. ``reason`` says why it is not healthy; a leader before version 0.3 gives none."""
+    """One server as the leader sees it. ``last_contact_ms`` is None if the leader never heard from it. ``stable_since_ns`` is a Unix time.
+    ``reason`` says why it is not healthy; a leader before version 0.3 gives none."""
 
     id: str
     name: str
@@ -65,8 +65,11 @@ class AutopilotState(Struct, frozen=True):
         return bool(self.servers) and all(server.healthy for server in self.servers)
 
     def expected_voters(self, in_gossip: Iterable[Member]) -> int:
-        """How many voters the cluster should have: ``min_quorum`` if it is set, else the largest ``bootstrap_expect`` of the living servers
-        of this cluster; 0: nobody has said. ``min_quorum`` comes first, because it can be changed without a restart."""
+        """Returns how many voters the cluster should have, or 0 if that is not configured.
+
+        This is ``min_quorum`` if it is set, and otherwise the largest ``bootstrap_expect`` among this cluster's live servers.
+        ``min_quorum`` takes precedence, because it can be changed without a restart.
+        """
         own = {server.id for server in self.servers}
         tags = (each.tags.get(EXPECT_TAG, "") for each in in_gossip if each.status is MemberStatus.ALIVE and each.tags.get("id") in own)
         return self.configuration.min_quorum or max((int(tag) for tag in tags if tag.isdecimal() and len(tag) < 10), default=0)

@@ -4,8 +4,8 @@ Records are immutable: a change makes a new record (``msgspec.structs.replace``)
 They are 0 in a record that a client registers. The records are msgspec structs because of their speed: creating, changing and comparing
 them takes a tenth of the time of a frozen dataclass, and each write makes a dozen.
 
-A new field needs a level (``FIELD_LEVELS`` in ``rostra.common.model.commands``), unless it is as harmless as ``Check.status_since_ns``
-(``rostra.catalog.core.state``).
+A new field needs an entry in ``FIELD_LEVELS`` (``rostra.common.model.commands``), so that it is not used until all servers understand it.
+The exception is a field as harmless as ``Check.status_since_ns`` (``rostra.catalog.core.state``).
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ SERF_HEALTH: Final = "serfHealth"
 """ID of the check on every member's node that shows whether gossip sees the member alive."""
 
 NODE_MAINTENANCE: Final = "_node_maintenance"
-"""ID of the critical check on a node that an operator took out of use."""
+"""ID of the critical check on a node that an operator put into maintenance."""
 
 SERVICE_MAINTENANCE: Final = "_service_maintenance:"
-"""The same for a service, whose ID follows."""
+"""The prefix of the maintenance check's ID for a service. The service ID follows."""
 
 CONSUL_SERVICE: Final = "consul"
 """Name and ID of the service on the node of every server."""
@@ -70,12 +70,12 @@ class Locality(Struct, frozen=True, gc=False):
 
 
 def locality_of(region: str, zone: str) -> Locality | None:
-    """None if both are empty."""
+    """Returns the locality, or None if both parts are empty."""
     return Locality(region, zone) if region or zone else None
 
 
 class Node(Struct, frozen=True, gc=False):
-    """A node. ``id`` is a UUID or empty. ``name`` is unique, compared without case."""
+    """A node. ``id`` is a UUID or empty. ``name`` is unique, ignoring letter case."""
 
     name: str
     address: str
@@ -105,7 +105,7 @@ class ServicePort(Struct, frozen=True, gc=False):
 
 
 def default_port(ports: Sequence[ServicePort]) -> int:
-    """The port that is marked as the default, else the first one; 0 if there is none."""
+    """Returns the port that is marked as the default, else the first one, or 0 if there is none."""
     return next((each.port for each in ports if each.default), ports[0].port if ports else 0)
 
 
@@ -133,10 +133,10 @@ class Service(Struct, frozen=True, gc=False):
     create_index: int = 0
     modify_index: int = 0
     proxy: str = ""
-    """JSON text (``proxies``), or empty."""
+    """The ``Proxy`` field as JSON text (see ``proxies``), or empty."""
     connect_native: bool = False
     ports: tuple[ServicePort, ...] = ()
-    """If there are any, ``port`` is their ``default_port``."""
+    """The named ports. If there are any, ``port`` is their ``default_port``."""
     locality: Locality | None = None
 
 
@@ -157,7 +157,7 @@ class Check(Struct, frozen=True, gc=False):
     create_index: int = 0
     modify_index: int = 0
     status_since_ns: int = 0
-    """The time of the log when the status last changed; 0: before the servers recorded it. Only the servers' catalog has it."""
+    """The log time at which the status last changed, or 0 if that was before the servers recorded it. Only the servers' catalog has it."""
 
 
 class ServiceInstance(Struct, frozen=True, gc=False):
@@ -186,8 +186,8 @@ class ServiceSummary(Struct, frozen=True):
 
 
 class Registration(Struct, frozen=True):
-    """Adds or updates a node and, if given, a service and checks on it. If ``session`` is given, it is refused unless the node has that
-    session."""
+    """Adds or updates a node and, if given, a service and checks on it. If ``session`` is given, the command is refused unless the node has
+    that session."""
 
     node: Node
     skip_node_update: bool = False
@@ -197,7 +197,8 @@ class Registration(Struct, frozen=True):
 
 
 class Deregistration(Struct, frozen=True):
-    """Removes a service with its checks, else a check, else a node with everything on it. If several are named, this is the order."""
+    """Removes a service with its checks if ``service_id`` is set, otherwise a check if ``check_id`` is set, and otherwise the node with
+    everything on it."""
 
     node: str
     service_id: str = ""
@@ -205,7 +206,7 @@ class Deregistration(Struct, frozen=True):
 
 
 class Revived(Struct, frozen=True):
-    """Records of access control that a restore brings back as the file has them (``rostra.v1.RevivedRecords``)."""
+    """The ACL records that a restore brings back to their state in the backup (``rostra.v1.RevivedRecords``)."""
 
     policies: tuple[str, ...] = ()
     roles: tuple[str, ...] = ()
@@ -214,7 +215,7 @@ class Revived(Struct, frozen=True):
 
 
 class RestoreTerms(Struct, frozen=True):
-    """What decides which members and tokens a restore keeps. The fields are described at ``RestoreTerms`` in command.proto."""
+    """The inputs that decide which members and tokens a restore keeps. The fields are described at ``RestoreTerms`` in command.proto."""
 
     own_cluster: str
     cluster: str = ""
@@ -258,5 +259,5 @@ class CoordinateUpdate(Struct, frozen=True):
 
 
 def maintenance_check_id(service_id: str) -> str:
-    """ID of the check that exists while a service, or the node if ``service_id`` is empty, is in maintenance."""
+    """Returns the ID of the check that exists while a service, or the node if ``service_id`` is empty, is in maintenance."""
     return SERVICE_MAINTENANCE + service_id if service_id else NODE_MAINTENANCE

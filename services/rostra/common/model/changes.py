@@ -1,4 +1,4 @@
-"""``Command``: every change of the catalog that the log can hold."""
+"""``Command``: the union of all commands in the replicated log, each of which changes the catalog."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from rostra.common.model.sessions import CreateSession, DestroySession
 
 
 class CommandGroup(Struct, frozen=True):
-    """Several commands as one. Either all take effect, at one log index, or none."""
+    """Several commands that are applied atomically, at one log index."""
 
     commands: tuple[Registration | Deregistration | CreateSession, ...]
     aligns_indexes: bool = False
-    """Only in an empty group: see ``CatalogState.needs_alignment``."""
+    """Set only in an empty group: see ``CatalogState.needs_alignment``."""
 
 
 Command: TypeAlias = (

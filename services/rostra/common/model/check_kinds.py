@@ -58,11 +58,12 @@ class CheckKind(NamedTuple):
     is_run: bool
     """Whether an agent runs the check at an interval. A TTL check is updated by its service. An alias check follows other checks."""
     api_name: str = ""
-    """The field in Consul's API. Empty if the value is no text: then the gateway and the configuration have a field of their own."""
+    """The field in Consul's API. Empty if the value is not a string; the gateway and the configuration then declare the field
+    themselves."""
     summary: str = ""
-    """Describes the configuration key."""
+    """The help text of the configuration key."""
     level: int = 1
-    """The level of the field in the log (``rostra.common.model.commands``)."""
+    """The command level that all servers must understand before the field may be in the log (``rostra.common.model.commands``)."""
 
 
 CHECK_KINDS: Final = (

@@ -1,6 +1,8 @@
-"""The ID of a log that was renamed, as after a restore of etcd. Such a cluster has its earlier data, so it has not begun empty.
+"""Marks the new cluster ID that an existing log gets, for example after a restore of etcd. Such a "renamed" cluster still has its earlier
+data, unlike one that started empty.
 
-The ID itself says so, because every role has it, also after a restart. It is a UUID of version 8, which RFC 9562 leaves to programs.
+The mark is in the ID itself, because every role has the ID, even after a restart. A renamed cluster's ID is a UUID of version 8, which RFC
+9562 reserves for custom use.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ _RENAMED: Final = "8"
 
 
 def as_renamed(random_uuid: str) -> str:
-    """The new ID for a log that exists already."""
+    """Marks a random UUID as the new ID of an existing log."""
     return random_uuid[:_VERSION_AT] + _RENAMED + random_uuid[_VERSION_AT + 1 :]
 
 

@@ -1,12 +1,14 @@
-"""The types of commands in the replicated log: one row for each in ``COMMANDS``.
+"""The registry of the command types in the replicated log. ``COMMANDS`` has one row for each, with its encoding and validation.
 
-A new type needs a message in command.proto, a place in ``rostra.common.model.catalog.Command``, a row here, and a case in
+A new type needs a message in command.proto, an entry in ``rostra.common.model.changes.Command``, a row here, and a case in
 ``rostra.catalog.core.state``. The type checker reports a missing case.
 
-During an upgrade, servers of two versions apply the same log and must reach the same state (docs/design/versions.md). So a command
-that an older server would not understand, or would apply differently, needs a new level. It is refused until every server understands that
-level. A new type has its level in its row. A new *field* of an existing command or record has its level in ``FIELD_LEVELS``. The newest
-level is ``COMMAND_LEVEL`` in ``rostra.version``.
+A *level* is a version number of the command format. During an upgrade, servers of two versions apply the same log and must reach the same
+state (docs/design/versions.md). A command that an older server would not understand, or would apply differently, therefore needs a new
+level, and is refused until every server understands that level.
+
+A new type has its level in its row. A new *field* of an existing command or record has its level in ``FIELD_LEVELS``. The newest level is
+``COMMAND_LEVEL`` in ``rostra.version``.
 """
 
 from __future__ import annotations
@@ -93,7 +95,7 @@ from rostra.v1 import command_pb2, snapshot_pb2
 C = TypeVar("C")
 
 MAX_GROUP: Final = 1024
-"""Most commands in a group."""
+"""The maximum number of commands in a group."""
 
 LARGE_LEVEL: Final = 3
 """The level of a value above ``SMALL_VALUE_BYTES``, and of a command above ``SMALL_COMMAND_BYTES``."""
@@ -155,7 +157,7 @@ class CommandType(Struct, Generic[C], frozen=True):
     """One type of command."""
 
     field: str
-    """Its field in ``rostra.v1.Command``, and so in the log."""
+    """The name of its field in ``rostra.v1.Command``, the message that is stored in the log."""
     type: type[C]
     level: int
     """Every server must understand this level before such a command may be in the log: ``COMMAND_LEVEL`` of the first version with this
@@ -167,12 +169,12 @@ class CommandType(Struct, Generic[C], frozen=True):
     is_lossless: Callable[[C], bool] = lambda command: False
     """Whether encoding and decoding gives an equal command. Durations are encoded in whole milliseconds, so they may change."""
     level_of_values: Callable[[C], int] = lambda command: 1
-    """The level of values that older versions cannot handle, in fields that they know."""
+    """Returns the level that a command's values require, if older versions know the fields but cannot handle those values."""
 
 
 class EncodedCommand(Struct, frozen=True, eq=False):
-    """A command in the form of the log. ``data`` includes the request ID. ``command`` is what every catalog reads from ``data``. Every
-    server must understand ``level`` before the command may be in the log."""
+    """A command as it is stored in the log. ``data`` includes the request ID. ``command`` is what every catalog decodes from ``data``.
+    Every server must understand ``level`` before the command may be in the log."""
 
     data: bytes
     request_id: bytes
@@ -192,7 +194,7 @@ def encode_command(command: Command, request_id: bytes) -> EncodedCommand:
 
 
 def with_author(encoded: EncodedCommand, author: Author) -> EncodedCommand:
-    """The command with its author. One that would no longer fit into the log stays as it is."""
+    """Returns the command with its author appended, or unchanged if it would then be too large for the log."""
     data = encoded.data + encode_author(author)
     if len(data) > MAX_COMMAND_BYTES:
         return encoded
@@ -200,8 +202,8 @@ def with_author(encoded: EncodedCommand, author: Author) -> EncodedCommand:
 
 
 def check_size(encoded: EncodedCommand) -> None:
-    """Raises ``BadRequest`` if a command is too large for the log. Only values of keys make it larger than ``SMALL_COMMAND_BYTES``, also
-    those in a restore."""
+    """Raises ``BadRequest`` if a command is too large for the log. Only KV values, including those in a restore, may make it larger than
+    ``SMALL_COMMAND_BYTES``."""
     size, command = len(encoded.data), encoded.command
     if size > SMALL_COMMAND_BYTES:
         limit = (
@@ -230,7 +232,7 @@ def command_from_proto(message: command_pb2.Command) -> Command:
 
 
 def revived_in(message: command_pb2.RestoreTerms | snapshot_pb2.RestoreSnapshotRequest) -> Revived | None:
-    """The field ``revived`` of the message; None if it names no record."""
+    """Returns the message's field ``revived``, or None if it names no record."""
     names = [tuple(getattr(message.revived, field)) for field in Revived.__struct_fields__]
     return Revived(*names) if any(names) else None
 
@@ -256,7 +258,7 @@ def check_proposal(data: bytes) -> None:
 
 
 def level_of(message: command_pb2.Command) -> int:
-    """The highest level of the command's type, of its parts, and of the fields that are set in it."""
+    """Returns the highest level of the command's type, of its parts, and of the fields that are set in it."""
     field = message.WhichOneof("kind") or ""
     level = _BY_FIELD[field].level
     if field == "group":
@@ -265,7 +267,7 @@ def level_of(message: command_pb2.Command) -> int:
 
 
 def level_of_fields(message: Message) -> int:
-    """The highest level of the fields that are set in the message and its parts."""
+    """Returns the highest level of the fields that are set in the message and its parts."""
     level = 1
     for field in _newer_fields(message.DESCRIPTOR):
         if message.HasField(field.name) if field.has_presence else getattr(message, field.name):
@@ -276,7 +278,8 @@ def level_of_fields(message: Message) -> int:
 
 
 class _NewerField(NamedTuple):
-    """A field of ``FIELD_LEVELS``, or one whose value has such fields. ``has_parts``: the value is a message or has messages."""
+    """A field that is in ``FIELD_LEVELS``, or whose value contains such fields. ``has_parts`` is true if the value is or contains
+    messages."""
 
     name: str
     level: int
@@ -287,7 +290,7 @@ class _NewerField(NamedTuple):
 
 @cache
 def _newer_fields(descriptor: Descriptor) -> Sequence[_NewerField]:
-    """The newer fields of a type of message. Most types have none, so most writes need no search."""
+    """Returns the fields of a message type that can raise its level. Most types have none, so most writes need no search."""
     found = []
     for field in descriptor.fields:
         part, level, is_map = field.message_type, FIELD_LEVELS.get(field.full_name, 1), False
@@ -338,7 +341,7 @@ def _level_of_part(command: Command) -> int:
 
 
 def _is_lossless(registration: Registration) -> bool:
-    """A message without an ID is read with the name as ID, and tags are read as a tuple."""
+    """Whether a registration survives encoding unchanged. Decoding fills in a missing ID from the name, and turns tags into a tuple."""
     service = registration.service
     if service is not None and (type(service.tags) is not tuple or service.ports or service.proxy or not (service.id or not service.name)):
         return False

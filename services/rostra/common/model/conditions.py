@@ -11,24 +11,25 @@ from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
 
 
 class Conditions(Struct, frozen=True):
-    """What a record must meet, besides permissions and a filter expression. Equal conditions are equal values. Without any, it is false."""
+    """The conditions that a record must satisfy, besides permissions and a filter expression. They are compared by value, and are falsy if
+    empty."""
 
     tags: frozenset[str] = frozenset()
-    """An instance has all of these, in any case. They are in lower case here."""
+    """The tags that an instance must all have, ignoring letter case. They are stored in lower case."""
     node_meta: frozenset[tuple[str, str]] = frozenset()
-    """The node has all of these pairs. Two can have the same key; then no node does."""
+    """The metadata pairs that the node must all have. If two have the same key, no node matches."""
     worst: HealthStatus = HealthStatus.CRITICAL
-    """No check of an instance or of its node is in a worse state."""
+    """The worst state that any check of an instance or of its node may have."""
 
     @classmethod
     def of(cls, tags: Iterable[str] = (), node_meta: Iterable[tuple[str, str]] = (), *, passing_only: bool = False) -> Conditions:
-        """The conditions as a request names them."""
+        """Builds the conditions from the parameters of a request."""
         worst = HealthStatus.PASSING if passing_only else HealthStatus.CRITICAL
         return cls(frozenset(map(str.lower, tags)), frozenset(node_meta), worst)
 
     @classmethod
     def usable(cls, *, only_passing: bool) -> Conditions:
-        """The instances that may get traffic: never critical ones."""
+        """Returns the conditions for instances that may receive traffic, which always exclude critical ones."""
         return cls(worst=HealthStatus.PASSING if only_passing else HealthStatus.WARNING)
 
     def __bool__(self) -> bool:

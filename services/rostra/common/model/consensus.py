@@ -1,4 +1,4 @@
-"""Values of ``ConsensusService``: the replicated log as its clients see it."""
+"""The types that clients of ``ConsensusService`` use: proposals, committed entries, snapshots and the status of the replicated log."""
 
 from __future__ import annotations
 
@@ -14,8 +14,12 @@ DATE_BYTES: Final = 8
 
 
 class Proposal(Struct, frozen=True):
-    """A command to propose. ``only_in_term``: the command is refused in any other term (0: accepted in any term), for work that only the
-    leader of that term may do. ``level``: the level of the command (docs/design/versions.md). ``trace``: that of its request."""
+    """A command to append to the log.
+
+    If ``only_in_term`` is not 0, the command is refused in any other term; this is for work that only the leader of that term may do.
+    ``level`` is the command format version that all servers must understand (docs/design/versions.md). ``trace`` is the trace context of
+    its request.
+    """
 
     sequence: int
     data: bytes
@@ -26,7 +30,8 @@ class Proposal(Struct, frozen=True):
 
 
 class ProposalResult(Struct, frozen=True):
-    """The index of a committed proposal, or the error. Only after ``UnknownOutcome`` may the proposal still be committed."""
+    """The index of a committed proposal, or the error. After an error, the proposal can still be committed only if the error is
+    ``UnknownOutcome``."""
 
     sequence: int
     index: int = 0
@@ -35,7 +40,7 @@ class ProposalResult(Struct, frozen=True):
 
 
 class RoundResult(Struct, frozen=True):
-    """The result of a read round: the index to apply before reading, or the error."""
+    """The result of a read index request: the index to apply before reading, or the error."""
 
     round: int
     index: int = 0
@@ -50,8 +55,8 @@ class Committed(Struct, frozen=True):
 
 
 class CommittedEntry(Struct, frozen=True):
-    """An entry of the log. ``data`` is empty if the entry is not for the state machine. ``date_ns``: the leader's wall clock at
-    ``time_ns``, if the entry is a no-op (docs/design/consensus.md#time)."""
+    """An entry of the log. ``data`` is empty if the entry is not for the state machine. In a no-op entry, ``date_ns`` is the leader's wall
+    clock at the log time ``time_ns`` (docs/design/consensus.md#time)."""
 
     index: int
     term: int
@@ -61,27 +66,28 @@ class CommittedEntry(Struct, frozen=True):
 
     @classmethod
     def of_no_op(cls, index: int, term: int, time_ns: int, data: bytes) -> CommittedEntry:
-        """A leader before version 0.4 states no date: the times of its entries are dates."""
+        """Decodes a no-op entry. A leader before version 0.4 stores no date in it, because its log times are wall-clock times."""
         return cls(index, term, time_ns, b"", int.from_bytes(data) if len(data) == DATE_BYTES else time_ns)
 
 
 def encode_date(wall_ns: int) -> bytes:
-    """The data of a no-op. Older versions store it, and do not read it."""
+    """Encodes the wall clock as the data of a no-op entry. Older versions store it without reading it."""
     return wall_ns.to_bytes(DATE_BYTES) if wall_ns > 0 else b""
 
 
 TakeEntries: TypeAlias = Callable[[Sequence[CommittedEntry]], bool]
-"""Applies committed entries within the call. Returns False, and does nothing, if they are not the next ones, or if the state machine has to
-wait for something: it then gets them from its stream."""
+"""A callback that applies committed entries synchronously. It returns False and does nothing if they are not the next ones, or if the state
+machine has to wait for something. The state machine then gets them from its stream."""
 
 
 class NearLog(Protocol):
-    """The log of this process, for calls that need no stream. The first two raise the error if the commands are refused."""
+    """Direct access to the consensus role in the same process, without a gRPC stream. Both propose methods raise the error if the commands
+    are refused."""
 
     def propose_if_leader(
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1
     ) -> asyncio.Future[list[Committed | RostraError]] | None:
-        """Proposes commands, if this server is the leader. The future has the outcome of each."""
+        """Proposes commands if this server is the leader, and returns a future with the outcome of each. Returns None otherwise."""
         ...
 
     async def propose(
@@ -91,12 +97,13 @@ class NearLog(Protocol):
         ...
 
     def fresh_index(self, *, by_quorum: bool) -> int:
-        """An index that is not lower than that of any write acknowledged before this call. 0 if other servers must be asked, as they must
-        ``by_quorum`` if there are any."""
+        """Returns an index that is at least that of every write acknowledged before this call. Returns 0 if other servers must be contacted
+        first, which with ``by_quorum`` is the case whenever there are any."""
         ...
 
     def deliver_by(self, take: TakeEntries) -> None:
-        """Delivers entries to the attached state machine of this process by a call, where that is possible."""
+        """Registers a callback that delivers entries to this process's state machine directly instead of by its stream, whenever
+        possible."""
         ...
 
 
@@ -124,7 +131,7 @@ class SnapshotData(Struct, frozen=True):
 
 
 class SnapshotWanted(Struct, frozen=True):
-    """A request of consensus for a snapshot that covers at least ``minimum_index``."""
+    """A request from consensus to the state machine for a snapshot that covers at least ``minimum_index``."""
 
     minimum_index: int
 
@@ -133,7 +140,7 @@ AttachEvent: TypeAlias = Entries | SnapshotStart | SnapshotData | SnapshotWanted
 
 
 class Leadership(Struct, frozen=True):
-    """The leader, as far as the asked server knows. ``leader`` is a node name, or empty."""
+    """The leader, as far as the queried server knows. ``leader`` is a node name, or empty."""
 
     term: int = 0
     leader: str = ""
@@ -142,16 +149,20 @@ class Leadership(Struct, frozen=True):
     last_contact_ms: int = 0
     commit_index: int = 0
     needs_no_leader: bool = False
-    """Nobody leads, but the server takes reads and writes all the same. Only with the log on etcd."""
+    """Whether the server accepts reads and writes although there is no leader. This happens only with the log on etcd."""
     needed_index: int = 0
-    """A state that has applied this index is as fresh as ``last_contact_ms`` says. 0: not told, as by consensus up to version 0.11."""
+    """A state that has applied this index is as fresh as ``last_contact_ms`` says. It is 0 if consensus does not report it, as up to
+    version 0.11."""
     has_diverged: bool = False
-    """The cluster has lost entries that the server has committed, so its state is wrong. No leader is named then."""
+    """Whether the cluster has lost entries that this server has committed, so that its state is wrong. No leader is reported then."""
 
 
 class RaftMember(Struct, frozen=True):
-    """A member of the configuration. ``match_index`` and ``last_contact_ms`` are None unless the leader was asked.
-    ``cannot_write``: the leader knows that the member's disk is full, so that it cannot append to its log. It may be the leader's own."""
+    """A member of the Raft configuration. ``match_index`` and ``last_contact_ms`` are None unless the leader was queried.
+
+    ``cannot_write`` is true if the leader knows that the member's disk is full, so that it cannot append to its log. The member may be the
+    leader itself.
+    """
 
     node_id: str
     store_id: str
@@ -166,8 +177,11 @@ class RaftMember(Struct, frozen=True):
 
 
 class Configuration(Struct, frozen=True):
-    """The members, the index of the entry with this configuration, and the node ID of the leader if it is known. ``engine``: what keeps the
-    log; empty: the built-in Raft. Members of another engine join and leave by themselves. ``level``: that of the cluster."""
+    """The Raft configuration: the members, the index of its log entry, and the node ID of the leader if it is known.
+
+    ``engine`` names the storage backend of the log, and is empty for the built-in Raft. Members of another backend join and leave
+    automatically. ``level`` is the command format version of the cluster.
+    """
 
     index: int
     cluster_id: str

@@ -1,4 +1,4 @@
-"""How fresh a read must be, and how fresh the answering server is (docs/architecture.md, "A read")."""
+"""How fresh a read must be, and how fresh the responding server is (docs/architecture.md, "A read")."""
 
 from __future__ import annotations
 
@@ -7,28 +7,33 @@ import enum
 from msgspec import Struct
 
 SOUND_MS = 2000
-"""A server without a fault has heard from the leader within this time."""
+"""A healthy server has heard from the leader within this time."""
 
 
 class Consistency(enum.Enum):
-    """The consistency of a read. The value is the number in the contract."""
+    """The consistency of a read. The value is the number in the protobuf enum."""
 
     DEFAULT = 1
     """Linearizable if clocks run at about the right speed, because the leader relies on its lease."""
     CONSISTENT = 2
-    """Linearizable without any assumption about clocks: the leader asks a quorum first."""
+    """Linearizable without any assumption about clocks: the leader contacts a quorum first."""
     STALE = 3
-    """Answers at once with the state of the asked server, even without a leader."""
+    """The queried server responds immediately from its own state, even without a leader."""
 
     __hash__ = object.__hash__  # faster: Enum's own is a Python function, and each read looks up by consistency
 
 
 class Contact(Struct, frozen=True):
-    """How fresh a server is. ``last_contact_ms`` is the age of its state; 0 on a leader that keeps up with its log.
-    ``leader`` is a node name or empty. ``caught_up``: the server has been as fresh as the leader at least once since it started.
-    Before that, things may exist that it does not show.
-    ``next_within_ms``: when its next report is due on a Watch stream; 0: in a second. ``clock_ms``: its wall clock; 0: not told.
-    ``hindrance``: why it cannot reach barriers now, unless that is only the lack of a leader."""
+    """A server's heartbeat, which says how fresh its state is.
+
+    - ``last_contact_ms`` is the age of its state. It is 0 on a leader that keeps up with its log.
+    - ``leader`` is a node name, or empty.
+    - ``caught_up`` is true if the server has been as fresh as the leader at least once since it started. Before that, its state may lack
+      records.
+    - ``next_within_ms`` is when its next heartbeat is due on a Watch stream; 0 means in a second.
+    - ``clock_ms`` is its wall clock, or 0 if it is not reported.
+    - ``hindrance`` is the reason why it cannot currently serve read barriers, unless that is only the lack of a leader.
+    """
 
     known_leader: bool = False
     last_contact_ms: int = 0
@@ -40,7 +45,7 @@ class Contact(Struct, frozen=True):
     clock_ms: int = 0
     hindrance: str = ""
     consensus_process: str = ""
-    """The consensus process whose hint is valid for this catalog, if any."""
+    """The ID of the consensus process whose hint (its read index in shared memory) is valid for this catalog, if any."""
 
     @property
     def is_sound(self) -> bool:

@@ -1,4 +1,4 @@
-"""What a DNS name stands for, and whether a node's DNS resolves it. For ``rostra explain``."""
+"""The interface by which ``rostra explain`` finds out what a DNS name refers to, and whether a node's DNS server resolves it."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ from typing import Final, Protocol
 from msgspec import Struct
 
 TIMEOUT: Final = "TIMEOUT"
-"""In place of a response code."""
+"""The value of ``DnsResult.code`` if no response arrived."""
 
 
 class DnsName(Struct, frozen=True):
-    """``kind`` is ``service``, ``node``, ``query``, ``other`` (in the agent's domains), ``outside`` or ``invalid``."""
+    """A parsed DNS name. ``kind`` is ``service``, ``node``, ``query``, ``other`` (any other name in the agent's domains), ``outside`` or
+    ``invalid``."""
 
     kind: str
     subject: str = ""
@@ -38,5 +39,5 @@ class DnsLookups(Protocol):
     def parse(self, name: str) -> DnsName: ...
 
     async def resolve(self, name: str) -> DnsResult:
-        """Queries as a client would, with the agent's token for DNS."""
+        """Resolves the name as a client would, with the agent's token for DNS."""
         ...

@@ -1,6 +1,6 @@
 """A user event, and its encoding in a Serf user event. Consul and rostra agents in one pool read each other's events.
 
-Consul's events are Serf user events whose name begins with ``consul:event:`` and whose payload is a msgpack map. Serf's own events have
+Consul's events are Serf user events whose name starts with ``consul:event:`` and whose payload is a msgpack map. Serf's own events have
 other names.
 """
 
@@ -21,16 +21,16 @@ EVENT_BYTES: Final = 512
 RECEIVED_BYTES: Final = 9 * 1024
 """Largest payload of a received event. A Serf agent can be configured to send events of this size."""
 _MESSAGE_BYTES: Final = 30
-"""What Serf's message adds to name and payload, at least."""
+"""The minimum overhead that Serf's message adds to the name and the payload."""
 
 _ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
 _KEYS: Final = {"ID": "id", "n": "name", "nf": "node_filter", "p": "payload", "sf": "service_filter", "tf": "tag_filter", "v": "version"}
-"""Key in the msgpack map, in Consul's order, to the field of ``Event``."""
+"""Maps each key of the msgpack map, in Consul's order, to its field in ``Event``."""
 
 
 class Event(Struct, frozen=True):
-    """``id`` is a UUID. The filters are regular expressions (``rostra.common.filters.events``); an empty one matches everything. ``ltime``
-    is 0 until the event is sent."""
+    """A user event. ``id`` is a UUID. The filters are regular expressions (``rostra.common.filters.events``); an empty one matches
+    everything. ``ltime`` is the Lamport time, which is 0 until the event is sent."""
 
     id: str
     name: str
@@ -47,7 +47,7 @@ def is_event_id(text: str) -> bool:
 
 
 def encode_event(event: Event) -> tuple[str, bytes]:
-    """Name and payload of the Serf user event. Raises ``BadRequest`` with Consul's text if they are too large."""
+    """Returns the name and payload of the Serf user event. Raises ``BadRequest`` with Consul's text if they are too large."""
     fields = {key: getattr(event, field) for key, field in _KEYS.items()}
     payload: bytes = msgpack.packb({key: value for key, value in fields.items() if value})
     name = PREFIX + event.name
@@ -60,8 +60,11 @@ def encode_event(event: Event) -> tuple[str, bytes]:
 
 
 def decode_event(payload: bytes, ltime: int) -> Event:
-    """The event in the payload of a Serf user event. Raises ``ValueError`` for anything else. Accepts the raw type of the old msgpack
-    specification, and keys of newer versions. The name in the payload counts, as in Consul, not the name of the Serf event."""
+    """Decodes the payload of a Serf user event. Raises ``ValueError`` if it is not a Consul event.
+
+    Accepts the raw type of the old msgpack specification, and keys from newer versions. As in Consul, the event's name is taken from the
+    payload, not from the Serf event.
+    """
     if len(payload) > RECEIVED_BYTES:
         raise ValueError(f"more than {RECEIVED_BYTES} bytes")
     try:

@@ -1,6 +1,9 @@
-"""The index at which a cluster starts, or continues after a recovery (docs/design/consensus.md#indexes-after-a-recovery).
+"""Computes the log index at which a cluster starts, or continues after a recovery from a backup
+(docs/design/consensus.md#indexes-after-a-recovery).
 
-A lost cluster cannot report its last index. So a recovery estimates an upper bound from the index and the age of the backup.
+Indexes must never decrease, because clients use them as fencing tokens. A lost cluster cannot report its last index, so a recovery
+estimates an upper bound from the index and the age of the backup. For large indexes it uses the *clock index*, which is derived from the
+wall clock alone.
 """
 
 from __future__ import annotations
@@ -8,19 +11,21 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 MARGIN: Final = 10**8
-"""Added to the index of a backup. Half of it absorbs a clock that is behind, and the other half always remains."""
+"""The safety margin that is added to the index of a backup. Half of it absorbs a clock that is behind, and the other half always
+remains."""
 WRITES_PER_S: Final = 10_000
 """The highest average write rate that a recovery allows for."""
 SIGNED_32_BITS: Final = 2**31
 LARGE: Final = 2**32
-"""No 32-bit client works from this index on, so a recovery uses the index of the clock, which does not depend on the backup."""
+"""No 32-bit client works from this index on, so a recovery may as well use the clock index, which does not depend on the backup."""
 EPOCH_S: Final = 1_735_689_600
-"""The start of 2025. The index of the clock has at most 14 digits until 2056, and Lua prints no more of a number."""
+"""The start of 2025, from which the clock index counts. It then has at most 14 digits until 2056, which is as many as Lua prints of a
+number."""
 INDEXES_PER_S: Final = 100_000
 LEAP: Final = 10**9
-"""The room for writes after a backup, if the clock is of no use."""
+"""The number of indexes that are reserved for writes after a backup, if the clock cannot be used."""
 MAX_BY_CLOCK: Final = 2**52
-"""No clock leads to an index that a double, and so JSON, cannot hold exactly."""
+"""The cap on the clock index, so that a double, and thus JSON, can hold it exactly."""
 MAX_INDEX: Final = 2**53 - 1
 """No restore jumps beyond this index."""
 CLOCK_SKEW_S: Final = 60
@@ -38,12 +43,13 @@ NO_BACKUP: Final = Saved()
 
 
 def index_of_clock(wall_s: float) -> int:
-    """The index of a time in seconds since 1970. Version 0.6 starts every log there, and no log grows as fast."""
+    """Returns the clock index for a Unix time. Version 0.6 starts every log there, and no log grows as fast as this index."""
     return min(max(int((wall_s - EPOCH_S) * INDEXES_PER_S), 1), MAX_BY_CLOCK)
 
 
 def first_index(wall_s: float, *, configured: int = 0, backup: Saved = NO_BACKUP) -> int:
-    """The first index of a log that starts at ``wall_s``. ``configured`` is a lower bound, and 1 also turns the clock off."""
+    """Returns the first index of a log that starts at ``wall_s``. ``configured`` is a lower bound; the value 1 also disables the use of the
+    clock."""
     if not backup.last_index:
         return configured or 1
     if configured == 1:
@@ -52,7 +58,7 @@ def first_index(wall_s: float, *, configured: int = 0, backup: Saved = NO_BACKUP
 
 
 def recovery_index(backup: Saved, wall_s: float) -> int:
-    """An index above all that the cluster of the backup, or an earlier recovery from it, has reached at ``wall_s``."""
+    """Returns an index above any that the backup's cluster, or an earlier recovery from the backup, can have reached at ``wall_s``."""
     by_clock = index_of_clock(wall_s)
     growth = min(max(int((wall_s - backup.time_s) * WRITES_PER_S), -MARGIN // 2), MAX_BY_CLOCK)
     if backup.last_index >= LARGE:
@@ -67,7 +73,7 @@ def is_clear_of(index: int, backup: Saved) -> bool:
 
 
 def recovery_warnings(backup: Saved, wall_s: float, index: int) -> list[str]:
-    """The warnings for a recovery that continues at ``index``."""
+    """Returns the warnings for a recovery that continues at ``index``."""
     warnings = []
     if backup.time_s > wall_s + CLOCK_SKEW_S or backup.last_index >= max(LARGE, index_of_clock(wall_s)):
         ahead = "time" if backup.last_index < LARGE else "index"

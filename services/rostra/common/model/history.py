@@ -1,9 +1,12 @@
-"""Finds out whether views are of the log that the servers have now (docs/guides/operate/recovery.md, "Storage rollback").
+"""Detects whether a hub's views come from the log that the servers have now, or from one that was since rolled back
+(docs/guides/operate/recovery.md, "Storage rollback"). No I/O.
 
-Cluster ID and index do not name a state: after an older copy of the log was put back, other entries get the same indexes. So a *place* in
-the log is an index and the *stamp* of its entry. A hub knows the last place that its views may show, and names it when it opens a stream.
-The server compares it with its ``Timeline``. A server that has not reached the place either lags, or has a log that was put back. A barrier
-decides this: the leader's index is never below an entry that was committed. Pure.
+Cluster ID and index do not identify a state: after the storage was rolled back to an older copy of the log, different entries get the same
+indexes. A ``Place`` is therefore an index together with the *stamp* of its entry.
+
+A hub knows the last position that its views may reflect, and sends it when it opens a stream. The server compares it with its ``Timeline``.
+A server that has not reached that position either lags, or has a log that was rolled back. A read barrier decides which, because the
+leader's index is never below that of a committed entry.
 """
 
 from __future__ import annotations
@@ -15,27 +18,29 @@ from typing import Final
 from msgspec import Struct
 
 MAX_STAMPS: Final = 65_536
-"""Entries whose stamp a server remembers: 2.5 MB. A hub that was away for more entries gets snapshots of its topics."""
+"""The number of entries whose stamp a server remembers, which takes 2.5 MB. A hub that has missed more entries gets snapshots of its
+topics."""
 
 
 class Place(Struct, frozen=True):
-    """An entry of the log. ``stamp`` is its time in nanoseconds plus its term, so it never decreases along a log; 0: unknown."""
+    """Identifies an entry of the log. ``stamp`` is its time in nanoseconds plus its term, so it never decreases along a log. A stamp of 0
+    means unknown."""
 
     index: int = 0
     stamp: int = 0
 
 
 class Relation(enum.Enum):
-    """What a place is to the log of a server. The value is the number in the contract."""
+    """How a position relates to a server's log. The value is the number in the protobuf enum."""
 
     SAME = 1
     """The log has this entry."""
     AHEAD = 2
-    """The server has not got so far, and has nothing that contradicts the place."""
+    """The server has not reached the position, and has nothing that contradicts it."""
     UNKNOWN = 3
-    """The server has got further, and no longer knows which entry was there."""
+    """The server has passed the position, and no longer knows which entry was there."""
     OTHER = 4
-    """The place is of another log."""
+    """The position belongs to a different log."""
 
 
 class Timeline:
@@ -45,7 +50,7 @@ class Timeline:
         self._stamps: deque[int] = deque(maxlen=MAX_STAMPS)
 
     def add(self, stamp: int) -> None:
-        """Takes the stamp of the last entry, before the next one is applied."""
+        """Records the stamp of the last applied entry, before the next one is applied."""
         self._stamps.append(stamp)
 
     def nearest(self, index: int, last: Place) -> Place:
@@ -66,8 +71,11 @@ class Timeline:
 
 
 class History:
-    """The log that the views of a hub follow. Two views with the same ``name`` and index show the same state. No view shows an entry after
-    ``place``. ``awaited`` is the index of ``place`` while the present server has not shown that it has got so far; else 0."""
+    """The hub's record of which log its views follow.
+
+    Two views with the same ``name`` and index show the same state. No view reflects an entry after ``place``. ``awaited`` is the index of
+    ``place`` until the current server has shown that it has reached it, and then 0.
+    """
 
     def __init__(self) -> None:
         self.name = ""
@@ -77,7 +85,7 @@ class History:
         self._former_index = 0
 
     def begin(self, place: Place) -> None:
-        """Takes a new name, so that each view is replaced by its next snapshot, whatever its index."""
+        """Switches to a different log. The new name makes each view accept its next snapshot, whatever its index."""
         self._count += 1
         self._former_index = max(self._former_index, self.place.index)
         self.name, self.place = f"history {self._count}", place
@@ -87,16 +95,16 @@ class History:
         return self.place.index < index <= self._former_index
 
     def opened(self) -> None:
-        """Takes note of a new stream."""
+        """Notes that a new stream was opened, whose server has yet to confirm the position."""
         self.awaited = self.place.index
 
     def reached(self, place: Place) -> None:
-        """Takes the place of the server, before the messages that show it."""
+        """Records the server's position. Call it before applying the messages that reflect that position."""
         if place.index >= self.awaited:
             self.awaited = 0
         if place.index > self.place.index or (place.index == self.place.index and place.stamp):
             self.place = place
 
     def is_lost(self, barrier_index: int) -> bool:
-        """Whether the response to a barrier of this stream proves that the log was put back."""
+        """Whether the response to a barrier on this stream proves that the log was rolled back."""
         return barrier_index < self.awaited

@@ -1,4 +1,5 @@
-"""The node that a process belongs to. The process with the gossip role decides it, and the other processes ask that one."""
+"""The identity of the node that a process belongs to. The process with the gossip role determines it, and the other processes get it from
+there."""
 
 from __future__ import annotations
 

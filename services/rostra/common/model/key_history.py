@@ -1,4 +1,5 @@
-"""The history of keys: its records and its command, with their messages and limits (docs/design/keys.md#history)."""
+"""Key history, which keeps earlier versions of the keys below chosen prefixes: its records and its command, with their protobuf conversions
+and limits (docs/design/keys.md#history)."""
 
 from __future__ import annotations
 
@@ -15,13 +16,13 @@ HISTORY_LEVEL: Final = 4
 DEFAULT_KEEP: Final = 20
 MAX_KEEP: Final = 1000
 MAX_VERSIONS: Final = 1000
-"""Most versions in a response."""
+"""The maximum number of versions in a response."""
 MAX_PREFIX_BYTES: Final = 1024
 NUMBER_BYTES: Final = 8
 
 
 class HistoryChange(Struct, frozen=True):
-    """Enables or disables the history of a prefix, or purges that of a key."""
+    """Enables or disables the history for a prefix, or purges the history of a key."""
 
     verb: keys_pb2.HistoryVerb.ValueType
     key: bytes
@@ -29,8 +30,8 @@ class HistoryChange(Struct, frozen=True):
 
 
 class HistoryPrefix(Struct, frozen=True):
-    """A prefix whose keys have a history. The number of a change is its log index plus ``base``, which is the same in all prefixes. Changes
-    with numbers up to ``base`` came from a backup."""
+    """A prefix whose keys have a history. The sequence number of a change is its log index plus ``base``, which is the same for all
+    prefixes. Changes with numbers up to ``base`` came from a backup."""
 
     prefix: bytes
     keep: int
@@ -42,7 +43,7 @@ class HistoryPrefix(Struct, frozen=True):
 
 
 class Stamp(Struct, frozen=True, gc=False):
-    """When and by whom a version was made. ``author_kind`` is an ``AuthorKind``."""
+    """When and by whom a version was created. ``author_kind`` is an ``AuthorKind``."""
 
     index: int
     time_ns: int = 0
@@ -53,7 +54,8 @@ class Stamp(Struct, frozen=True, gc=False):
 
 
 class PastChange(Struct, frozen=True, gc=False):
-    """A change of a key, with the record before it. ``key`` is made by ``place_of``. ``is_first``: what was before has been dropped."""
+    """A change of a key, with the key's record before the change. ``key`` is the sort key from ``place_of``. ``is_first`` is true if the
+    versions before it have been dropped."""
 
     key: bytes
     before: KeyValue | None
@@ -64,12 +66,12 @@ class PastChange(Struct, frozen=True, gc=False):
 
 
 def escaped(prefix: bytes) -> bytes:
-    """What the places of all keys with the prefix begin with."""
+    """Returns the prefix that the sort keys of all keys with this prefix start with."""
     return prefix.replace(b"\0", b"\0\1")
 
 
 def place_of(key: bytes, number: int) -> bytes:
-    """Bytes that sort by key, and then by number."""
+    """Returns the sort key of a change: bytes that sort by key, and then by sequence number."""
     return escaped(key) + b"\0\0" + number.to_bytes(NUMBER_BYTES)
 
 

@@ -1,4 +1,4 @@
-"""Questions about keys, and their responses."""
+"""The requests and responses with which the hub and the gateway read keys from the catalog."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from rostra.common.model.keys import KeyValue
 
 
 class KeyPrefix(Struct, frozen=True, gc=False):
-    """Asks for all keys with a prefix. ``names_only``: without values, and each up to the first separator behind the prefix."""
+    """A request for all keys with a prefix. With ``names_only``, values are omitted, and each name is cut after the first ``separator``
+    that follows the prefix."""
 
     prefix: bytes
     names_only: bool = False
@@ -19,8 +20,8 @@ class KeyPrefix(Struct, frozen=True, gc=False):
 
 
 class FoundKey(Struct, frozen=True, gc=False):
-    """A key, or None if it does not exist. ``index`` is the log index of its last change, deletion included; at least 1. The
-    response to a ``KeyPrefix`` has its keys in ``listed`` instead."""
+    """The result for one key. ``record`` is None if the key does not exist. ``index`` is the log index of its last change or deletion, and
+    at least 1. The result for a ``KeyPrefix`` has its keys in ``listed`` instead."""
 
     record: KeyValue | None
     index: int
@@ -28,19 +29,22 @@ class FoundKey(Struct, frozen=True, gc=False):
 
 
 class FoundKeys(Struct, frozen=True):
-    """The first keys of a request, in order. Ask again for the others. ``contact`` says how fresh they are. None in place of a key,
-    only if each had a token of its own: ask for it in a request that acts for that token."""
+    """The results for the first keys of a request, in order. The caller must request any remaining keys again. ``contact`` says how fresh
+    the results are.
+
+    A result can be None only if each key had its own token. That key must then be read in a separate request with its token.
+    """
 
     keys: Sequence[FoundKey | None]
     contact: Contact
 
 
 class ListedKeys(Struct, frozen=True):
-    """Keys with a prefix, all of one moment, in parts. ``index`` is that of the last change below the prefix, deletions included. Read
-    ``parts`` to the end, or close it."""
+    """A consistent list of the keys with a prefix, streamed in parts. ``index`` is that of the last change below the prefix, including
+    deletions. The caller must read ``parts`` to the end, or close it."""
 
     index: int
     contact: Contact
     parts: AsyncGenerator[Sequence[KeyValue], None]
     may_hide: bool = False
-    """Whether the token may not read all keys with the prefix. Only the catalog's own lists set it."""
+    """Whether the token lacks the permission to read some keys with the prefix. Only the catalog's own lists set it."""

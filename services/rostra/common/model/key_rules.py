@@ -1,4 +1,4 @@
-"""The limits for keys, transactions and sessions, like ``rules`` for the catalog."""
+"""Validates commands on keys, transactions and sessions before they are proposed to the log, as ``rules`` does for the catalog."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 
 MAX_OPERATIONS: Final = 128
-"""Most operations in a transaction, as in Consul since 1.14."""
+"""The maximum number of operations in a transaction, as in Consul since 1.14."""
 MAX_BOUND_CHECKS: Final = 1024
-"""Most checks that a session is bound to."""
+"""The maximum number of checks that a session can be bound to."""
 
 
 def check_key(record: KeyValue) -> None:
@@ -37,7 +37,7 @@ def check_key(record: KeyValue) -> None:
 
 
 def check_key_operation(operation: KeyOperation) -> None:
-    """Checks an operation that is a command of its own. It must write."""
+    """Checks an operation that is sent outside a transaction. It must be a write."""
     if not operation.verb.writes:
         raise BadRequest(f'the verb "{operation.verb.value}" is allowed only in a transaction', field="verb")
     _check_key_operation(operation)
@@ -53,7 +53,7 @@ def check_transaction(transaction: Transaction) -> None:
 
 
 def find_errors(transaction: Transaction) -> tuple[OperationError, ...]:
-    """The errors of all operations that every catalog would refuse, whatever its state."""
+    """Returns the errors of all operations that every catalog would refuse, whatever its state."""
     errors: list[OperationError] = []
     for number, operation in enumerate(transaction.operations):
         try:
@@ -65,14 +65,15 @@ def find_errors(transaction: Transaction) -> tuple[OperationError, ...]:
 
 
 def value_sizes(command: object) -> list[int]:
-    """The sizes of the values of keys that a command of any type carries."""
+    """Returns the sizes of the KV values that a command of any type carries."""
     if isinstance(command, Transaction):
         return [len(operation.value) for operation in command.operations if isinstance(operation, KeyOperation)]
     return [len(command.value)] if isinstance(command, KeyOperation) else []
 
 
 def check_value_sizes(command: object, limit: int, server: str) -> None:
-    """Checks a command against the setting of a server, before it is proposed. So the setting has no effect on how the log is applied."""
+    """Checks a command against one server's value size limit. This happens before it is proposed, so the setting cannot affect how the log
+    is applied."""
     size = max(value_sizes(command), default=0)
     if size > limit:
         raise BadRequest(
@@ -127,7 +128,8 @@ def _check_operation(operation: Operation) -> None:
 
 
 def _check_quoted_names(operation: Operation) -> None:
-    """Bounds the names that a refusal repeats, because outcomes are remembered. Commands in the log are exempt."""
+    """Limits the length of the names that an error would quote, because the catalog stores the results of requests. Commands that are
+    already in the log are exempt."""
     match operation:
         case KeyOperation(verb=KeyVerb.CHECK_SESSION):
             check_name(operation.session, "Session")

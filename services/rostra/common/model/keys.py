@@ -1,7 +1,7 @@
-"""Keys with values, and operations on them (https://developer.hashicorp.com/consul/api-docs/kv).
+"""The KV store's records, operations and transactions (https://developer.hashicorp.com/consul/api-docs/kv).
 
-Keys are bytes: a key may be no text, and bytes sort as Consul sorts keys. Topics have text as names, so there each byte is one character
-(``key_text`` and ``key_bytes``).
+Keys are bytes, because a key need not be valid text, and bytes sort as Consul sorts keys. Topic names are strings, so there each byte
+becomes one character (``key_text`` and ``key_bytes``).
 """
 
 from __future__ import annotations
@@ -15,17 +15,19 @@ from msgspec import Struct
 from rostra.common.model.catalog import Check, Node, Service
 
 MAX_VALUE_BYTES: Final = 8 << 20
-"""Largest value of a key, whatever ``limits.kv_max_value_size`` says."""
+"""The largest value of a key, regardless of ``limits.kv_max_value_size``."""
 SMALL_VALUE_BYTES: Final = 512 * 1024
-"""The default of that setting, and the largest value of version 0.2. A larger one needs level 3."""
+"""The default of that setting, and the largest value in version 0.2. A larger value needs command level 3."""
 SMALL_COMMAND_BYTES: Final = (1 << 20) - 16 * 1024
-"""Largest encoded command without the values of its keys. Version 0.2 takes no larger one with them: its messages have at most 1 MiB."""
+"""The largest encoded command, not counting its KV values. Version 0.2 accepts no larger command even with them, because its messages have
+at most 1 MiB."""
 MAX_COMMAND_BYTES: Final = MAX_VALUE_BYTES + SMALL_COMMAND_BYTES
-"""Largest encoded command."""
+"""The largest encoded command."""
 
 
 class KeyValue(Struct, frozen=True, gc=False):
-    """A key. ``session`` holds its lock; empty: nobody. ``lock_index`` counts the locks and never decreases while the key exists."""
+    """A key with its value. ``session`` is the session that holds its lock, or empty. ``lock_index`` counts the acquisitions, and never
+    decreases while the key exists."""
 
     key: bytes
     value: bytes = b""
@@ -67,7 +69,7 @@ _WRITING: Final = frozenset(
 
 
 class KeyOperation(Struct, frozen=True):
-    """One operation on a key or prefix. ``index`` is the modify index that the verb compares. As a command of its own, it must write."""
+    """One operation on a key or prefix. ``index`` is the modify index that the verb compares. Outside a transaction, it must be a write."""
 
     verb: KeyVerb
     key: bytes
@@ -98,7 +100,7 @@ class NodeOperation(Struct, frozen=True):
     verb: CatalogVerb
     node: Node
     name_first: bool = False
-    """Whether the name finds the node before the ID does. The catalog sets it when it proposes the operation."""
+    """Whether the node is looked up by name before it is looked up by ID. The catalog sets it when it proposes the operation."""
 
 
 class ServiceOperation(Struct, frozen=True):
@@ -126,7 +128,7 @@ class Transaction(Struct, frozen=True):
 
 
 class OperationError(Struct, frozen=True):
-    """Why the operation with that number failed."""
+    """The error of the operation at this position in the transaction."""
 
     operation: int
     message: str
@@ -140,12 +142,12 @@ class TransactionResult(Struct, frozen=True):
 
 
 def key_text(key: bytes) -> str:
-    """The key or prefix as the name of a topic, and as the key of an entry. It sorts like the key."""
+    """Converts a key or prefix to the string that names its topic or topic entry. The string sorts like the key."""
     return key.decode("latin-1")
 
 
 def rule_name(key: bytes) -> str:
-    """The key or prefix as policies name it."""
+    """Converts a key or prefix to the name that ACL rules match."""
     return key.decode(errors="surrogateescape")
 
 
@@ -155,6 +157,6 @@ def key_bytes(text: str) -> bytes:
 
 
 def rule_prefix(prefix: bytes) -> str:
-    """The prefix as policies name it, for questions about all keys that begin with it. A part of a character at its end is left out: keys
-    with the whole character begin with it too."""
+    """Converts a prefix to the name that ACL rules match, for checks on all keys that start with it. An incomplete character at its end is
+    dropped, because keys with the whole character also start with the prefix."""
     return codecs.utf_8_decode(prefix, "surrogateescape", False)[0]

@@ -1,4 +1,5 @@
-"""The reader's record of a link to another cluster, and the commands that change it (docs/design/links.md)."""
+"""Links, through which one cluster (the reader) discovers the services of another (the provider). This module has the reader's record of a
+link, and the commands that change it (docs/design/links.md)."""
 
 from __future__ import annotations
 
@@ -22,7 +23,7 @@ DNS_LABEL: Final = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 
 
 class ClusterLink(Struct, frozen=True):
-    """The fields are described at ``ClusterLink`` in command.proto."""
+    """The reader's stored record of a link. The fields are described at ``ClusterLink`` in command.proto."""
 
     name: str
     id: str
@@ -71,7 +72,7 @@ class LinkStatus(Struct, frozen=True, kw_only=True):
     state: LinkState
     error: str
     last_contact_ns: int
-    """Unix time; 0 if this server has had no contact since it started."""
+    """The Unix time of the last contact, or 0 if this server has had none since it started."""
     fingerprint: str
     """The SHA-256 of the provider's current CA certificate, in hexadecimal."""
     servers: tuple[str, ...]

@@ -12,16 +12,16 @@ from typing import Final
 from rostra.errors import BadRequest
 
 MAX_ITEMS: Final = 16_384
-"""Most items of one list or map. The longest real lists are the checks of a node, up to 8,000."""
+"""The maximum number of items in one list or map. The longest real lists are the checks of a node, up to 8,000."""
 MAX_LOCAL_CHECKS: Final = 1024
-"""Most checks that are registered together with a service, for an agent to run."""
+"""The maximum number of checks that can be registered together with a service, for an agent to run."""
 MAX_ALL_ITEMS: Final = 131_072
-"""Most items of all lists and maps of a request together."""
+"""The maximum number of items in all lists and maps of a request together."""
 LOWEST_LIMIT: Final = MAX_LOCAL_CHECKS
 
 
 class Count:
-    """The items of one request."""
+    """Counts the items in the lists and maps of one request."""
 
     __slots__ = ("_all",)
 

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 MAX_MISSING: Final = 512
-"""Most members in each list of ``GossipService.ReportMissing``."""
+"""The maximum number of members in each list of ``GossipService.ReportMissing``."""
 
 
 class MemberStatus(enum.Enum):

@@ -1,4 +1,5 @@
-"""Distances for ``near=``, which sorts by round trip time from a node (https://developer.hashicorp.com/consul/docs/architecture/coordinates)."""
+"""Estimates distances between nodes from their network coordinates, for Consul's ``?near=``, which sorts by round trip time from a node
+(https://developer.hashicorp.com/consul/docs/architecture/coordinates)."""
 
 from __future__ import annotations
 
@@ -9,7 +10,8 @@ from rostra.common.model.coordinates import Coordinate
 
 
 def distance_s(one: Coordinate, other: Coordinate) -> float:
-    """The estimated round trip time in seconds (Vivaldi with heights). The adjustments are ignored if the result would not be positive."""
+    """Returns the estimated round trip time in seconds (Vivaldi with heights). The adjustments are ignored if the result would not be
+    positive."""
     raw = math.dist(one.vector, other.vector) + one.height + other.height
     adjusted = raw + one.adjustment + other.adjustment
     return adjusted if adjusted > 0 else raw

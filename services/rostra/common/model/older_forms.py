@@ -1,7 +1,8 @@
-"""Commands as version 0.2.0 would have written them. Pure.
+"""Rewrites commands as version 0.2.0 would have written them, for use during an upgrade. No I/O.
 
-That version accepted some fields and stored nothing of them. While a server of it is in the cluster, such a write must still succeed. So it
-is proposed again without them (docs/design/versions.md#levels). Fields that 0.2.0 refused stay, and the write is refused.
+That version accepted some fields without storing them. While a server of that version is in the cluster, a write with such fields must
+still succeed, so it is proposed again without them (docs/design/versions.md#levels). Fields that 0.2.0 refused are kept, and the write is
+refused.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ T = TypeVar("T")
 
 
 def older_form(value: T) -> T:
-    """A command, or a part of one, without ``Proxy``, ``Connect``, ``Locality`` and the marks of empty lists."""
+    """Returns a command, or a part of one, without ``Proxy``, ``Connect``, ``Locality`` and the marks of empty lists."""
     older: object = value
     match value:
         case Node():

@@ -1,7 +1,8 @@
-"""Records as MessagePack: the entries of a service for a first response (docs/design/views.md#one-time-queries), and the pages of lists.
+"""A fast MessagePack encoding of records between rostra's processes. It is used for the instances in a one-shot read of a service
+(docs/design/views.md#one-time-queries), and for the pages of lists.
 
-A record is the list of its fields, which msgspec converts several times faster than protobuf. The bytes follow the classes of this version,
-so they are no contract: they are used only between processes with the same ``LAYOUT``.
+A record is encoded as the list of its fields, which msgspec converts several times faster than protobuf. The encoding follows this
+version's classes and is not stable, so it is used only between processes with the same ``LAYOUT``.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ from rostra.common.model.topics import Entry
 from rostra.errors import Unavailable
 
 LAYOUT: Final = 1
-"""Raise it when a field of these classes changes; a test notices that. Never 0, which stands for an older client."""
+"""The version of the encoding. Increment it when a field of these classes changes; a test checks that. It is never 0, which means an older
+client."""
 
 _BEFORE_DEFINITION: Final = Check.__struct_fields__.index("definition")
 _start_of_check: Final = attrgetter(*Check.__struct_fields__[:_BEFORE_DEFINITION])
@@ -29,7 +31,7 @@ _encode: Final = msgpack.Encoder(enc_hook=dict).encode  # the hook gets read-onl
 
 
 def pack(entries: Sequence[Entry]) -> bytes:
-    """Leaves out ``Check.status_since_ns``, as protobuf does."""
+    """Encodes the entries of a service's topic. Omits ``Check.status_since_ns``, as the protobuf encoding does."""
     rows = []
     for entry in entries:
         instance = entry.value
@@ -39,7 +41,7 @@ def pack(entries: Sequence[Entry]) -> bytes:
 
 
 def unpack(data: bytes) -> tuple[Entry, ...]:
-    """Raises ``Unavailable`` if the bytes are not from ``pack``."""
+    """Decodes the result of ``pack``. Raises ``Unavailable`` for any other bytes."""
     rows = _rows(Entry, data)
     return tuple([Entry(key, index, _instance(node, service, checks)) for key, index, node, service, checks in rows])
 
@@ -54,7 +56,7 @@ def pack_page(page: Sequence[Any]) -> bytes:
 
 
 def unpack_page(record: type[Struct], data: bytes) -> list[Any]:
-    """Raises ``Unavailable`` if the bytes are not from ``pack_page`` for this type of record."""
+    """Decodes the result of ``pack_page`` for this type of record. Raises ``Unavailable`` for any other bytes."""
     rows = _rows(record, data)
     if record is Check:
         return _checks(rows)
@@ -86,7 +88,7 @@ def _rows(record: type[Struct], data: bytes) -> list[Any]:
 
 @cache
 def _decoder(record: type[Struct]) -> Callable[[bytes], list[Any]]:
-    """Checks the type of each field. It is made at its first use, so that an agent starts sooner."""
+    """Returns a decoder that checks the type of each field. It is created on first use, so that an agent starts sooner."""
     check = (_row_type(Check, _BEFORE_DEFINITION), CheckDefinition | None, int, int)
     instance = (_row_type(Node), _row_type(Service), GenericAlias(list, GenericAlias(tuple, check)))
     nested: dict[type[Struct], tuple[Any, ...]] = {Check: check, ServiceInstance: instance, Entry: (str, int, *instance)}

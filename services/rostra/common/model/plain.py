@@ -1,5 +1,7 @@
-"""Finds the IP address or host name, and the port, in an address. Users and programs also write ``[2001:db8::1]``, ``192.0.2.3:80`` or
-``http://web.example/x``. The catalog stores the text as it is, because tools compare what they read with what they wrote. Pure.
+"""Extracts the plain host (an IP address or host name) and the port from a registered address. No I/O.
+
+Users and applications also register addresses such as ``[2001:db8::1]``, ``192.0.2.3:80`` or ``http://web.example/x``. The catalog stores
+the text unchanged, because tools compare what they read with what they wrote.
 """
 
 from __future__ import annotations
@@ -38,12 +40,12 @@ def canonical_address(text: str) -> str:
         address = IPv6Address(host.partition("%")[0])
     except ValueError:
         return ""
-    return str(address) if address.ipv4_mapped is None else f"::ffff:{address.ipv4_mapped}"  # Python versions differ in the latter
+    return str(address) if address.ipv4_mapped is None else f"::ffff:{address.ipv4_mapped}"  # Python versions differ for mapped ones
 
 
 def plain_address(text: str) -> tuple[str, int]:
-    """The host and port in ``text``; the port is 0 if there is none. Returns ``text`` itself if it has no plain form. The unspecified
-    address (``0.0.0.0``, ``::``) also stays as it is, because no client can connect to it."""
+    """Returns the host and port in ``text``; the port is 0 if there is none. Returns ``text`` itself if it has no plain form. The
+    unspecified address (``0.0.0.0``, ``::``) also stays as it is, because no client can connect to it."""
     if _PLAIN.fullmatch(text):
         return text, 0
     found = _DRESSED.fullmatch(text.strip())
@@ -60,7 +62,7 @@ def plain_address(text: str) -> tuple[str, int]:
 
 
 def place_of(instance: ServiceInstance) -> tuple[str, int]:
-    """The host and port at which clients reach the instance. A port in its own address applies if the service has no port."""
+    """Returns the host and port at which clients reach the instance. If the service has no port, a port in its address applies."""
     service = instance.service
     host, port = plain_address(service.address)
     return host or plain_address(instance.node.address)[0], service.port or port

@@ -1,4 +1,5 @@
-"""The processes of a node, and the gossip tag with which a node tells the servers that it lacks a role."""
+"""Describes the processes that run a node's roles, and the gossip tags with which a node reports to the servers that one of its roles is
+down."""
 
 from __future__ import annotations
 
@@ -11,14 +12,17 @@ from msgspec import Struct
 from rostra.common.model.troubles import Trouble
 
 DOWN_TAG: Final = "down"
-"""``down=catalog,local``, and ``consensus`` if that has a host of its own. A node that lacks none of them has no such tag."""
+"""The tag that lists the node's missing roles, such as ``down=catalog,local``. It includes ``consensus`` only if that role runs on its own
+host. A node with no missing role has no such tag."""
 AWAITS_TAG: Final = "awaits"
-"""``awaits=local``: gossip has started, and the node's health checker has not reported yet. A critical node stays critical meanwhile."""
+"""The tag ``awaits=local`` means that gossip has started, but the node's health checker has not reported yet. A critical node stays
+critical meanwhile."""
 OUTDATED_RESULTS: Final = "local,results"
 """The value of ``AWAITS_TAG`` while the results of the node's checks must not count, as after a reboot."""
 ROLES_TAG: Final = "roles"
-"""``roles=rdww-r``: the first letter of the state of each of ``NODE_ROLES``, or ``-`` for a role that the node does not run. A server sets
-it only while it has lost consensus or its catalog, because its server port may then be unable to report the roles."""
+"""The tag with the state of each role, such as ``roles=rdww-r``: the first letter of the state of each of ``NODE_ROLES``, or ``-`` for a
+role that the node does not run. A server sets it only while it has lost consensus or its catalog, because its server port may then be
+unable to report the roles."""
 LOST_LOCAL: Final = (
     "Health checks need rostra local, or rostra gateway -full-gateway. To run without them, remove the node's services with rostra "
     "services deregister -node, stop gossip, and move roles.json and local* out of its data directory."
@@ -27,15 +31,15 @@ NODE_ROLES: Final = ("gossip", "consensus", "catalog", "dns", "gateway", "local"
 
 
 class ProcessState(enum.Enum):
-    """The values are the words of the API."""
+    """The state of a process, from best to worst. The values appear in the API."""
 
     RUNNING = "running"
     WAITING = "waiting"
-    """It runs, but is not ready: it starts, or it waits for a leader or for another role."""
+    """The process runs but is not ready: it is starting, or waiting for a leader or for another role."""
     STOPPED = "stopped"
-    """It has ended in order, and no other process has its roles."""
+    """The process has exited cleanly, and no other process has taken over its roles."""
     DOWN = "down"
-    """It was killed, hangs, or cannot be reached."""
+    """The process was killed, hangs, or cannot be reached."""
     UNKNOWN = "unknown"
 
     @property
@@ -44,7 +48,7 @@ class ProcessState(enum.Enum):
 
 
 class Disk(Struct, frozen=True):
-    """The file system of a data directory. A total of 0 is not known."""
+    """The file system of a data directory. A total of 0 means unknown."""
 
     path: str
     total_bytes: int
@@ -54,8 +58,8 @@ class Disk(Struct, frozen=True):
 
 
 class NodeProcess(Struct, frozen=True):
-    """One process. ``name`` is its first role, with a number if several processes have it: ``dns``, ``dns-2``. ``reason`` explains every
-    state but ``RUNNING``. What is not known is empty."""
+    """One process of a node. ``name`` is its first role, with a number if several processes have that role: ``dns``, ``dns-2``. ``reason``
+    explains every state but ``RUNNING``. ``troubles`` are the persistent problems that it reports. Unknown values are empty."""
 
     name: str
     roles: tuple[str, ...]
@@ -67,7 +71,7 @@ class NodeProcess(Struct, frozen=True):
     reason: str = ""
     troubles: tuple[Trouble, ...] = ()
     disk: Disk | None = None
-    """The disk of the log, if this process has it and lacks the role local."""
+    """The disk with the Raft log, if this process stores the log and does not run the local role."""
 
 
 class RoleProcess(Struct, frozen=True):
@@ -82,19 +86,19 @@ class RoleProcess(Struct, frozen=True):
 
 
 def role_state(role: str, processes: Iterable[RoleProcess]) -> ProcessState | None:
-    """The best state among the processes with this role; None if there are none."""
+    """Returns the best state among the processes with this role, or None if there are none."""
     states = {each.state for each in processes if each.role == role}
     return next((state for state in ProcessState if state in states), None)
 
 
 def roles_tag(processes: Collection[RoleProcess]) -> str:
-    """The value of ``ROLES_TAG``."""
+    """Returns the value of ``ROLES_TAG``."""
     states = (role_state(role, processes) for role in NODE_ROLES)
     return "".join("-" if state is None else state.value[0] for state in states)
 
 
 def roles_in(tags: Mapping[str, str]) -> list[RoleProcess]:
-    """The roles in ``ROLES_TAG``; empty if the tag is missing or too short."""
+    """Parses ``ROLES_TAG``. Returns an empty list if the tag is missing or too short."""
     letters = tags.get(ROLES_TAG, "")
     if len(letters) < len(NODE_ROLES):
         return []
@@ -104,5 +108,5 @@ def roles_in(tags: Mapping[str, str]) -> list[RoleProcess]:
 
 
 def down_roles(tags: Mapping[str, str]) -> Collection[str]:
-    """The roles that a member with these tags lacks."""
+    """Returns the roles that a member with these tags lacks."""
     return tags[DOWN_TAG].split(",") if DOWN_TAG in tags else ()

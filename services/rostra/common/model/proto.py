@@ -1,8 +1,9 @@
-"""Converts values of the catalog to protobuf messages and back. Pure. Raises ``BadRequest``, which names the field, if a required field is
+"""Converts catalog values to protobuf messages and back. No I/O. Raises ``BadRequest``, which names the field, if a required field is
 missing.
 
-Every write is converted several times, so only fields with a value are set or read, and a part of a message is filled where it stands:
-protobuf copies a part that is made on its own. The names and the status are always set, which makes the part present.
+Every write is converted several times, so this code is tuned for speed. Only fields with a value are set or read. Nested messages are
+filled in place, because protobuf would copy one that is built separately. Names and the status are always set, which marks the nested
+message as present.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ _EMPTY: Final[Mapping[str, Any]] = {}
 _DEFAULT_WEIGHTS: Final = Weights()
 """Records share these two values, to save memory."""
 _MAX_SHARED_TAGS: Final = 256
-"""In characters. It bounds the memory of ``_shared``."""
+"""The maximum total length, in characters, of tags that are interned. It bounds the memory of ``_shared``."""
 
 
 def status_to_proto(status: HealthStatus) -> catalog_pb2.HealthStatus.ValueType:
@@ -60,7 +61,7 @@ def status_to_proto(status: HealthStatus) -> catalog_pb2.HealthStatus.ValueType:
 
 
 def status_from_proto(number: int) -> HealthStatus:
-    """Unspecified and unknown numbers are critical, like a check without a state in Consul."""
+    """Converts a status. Unspecified and unknown numbers become critical, like a check without a state in Consul."""
     return _STATUS_FROM_PROTO.get(catalog_pb2.HealthStatus.ValueType(number), HealthStatus.CRITICAL)
 
 
@@ -108,7 +109,8 @@ def node_from_proto(message: catalog_pb2.Node) -> Node:
 
 
 def _tags(texts: list[str]) -> tuple[str, ...]:
-    """Instances and their checks repeat the same tags. A copy for each would take a sixth of a view's memory."""
+    """Returns the tags as an interned tuple. Instances and their checks repeat the same tags, and a copy for each would take a sixth of a
+    view's memory."""
     tags = tuple(texts)
     return _shared(tags) if tags and len(" ".join(tags)) <= _MAX_SHARED_TAGS else tags
 
@@ -161,7 +163,7 @@ def _fill_service(message: catalog_pb2.Service, service: Service) -> None:
 
 
 def service_from_proto(message: catalog_pb2.Service) -> Service:
-    """Converts a service. Without weights, the default weights apply. If the ID is empty, it is the name."""
+    """Converts a service. Without weights, the default weights apply. An empty ID defaults to the name."""
     weights = Weights(message.weights.passing, message.weights.warning) if message.HasField("weights") else _DEFAULT_WEIGHTS
     ports = tuple(ServicePort(each.name, each.port, each.default) for each in named) if (named := message.ports) else ()
     return Service(
@@ -188,14 +190,14 @@ def service_from_proto(message: catalog_pb2.Service) -> Service:
 
 
 _MAX_MS: Final = 2**64 - 1
-"""The largest value of a field. Converted to seconds and back, it is rounded up."""
+"""The largest value of a duration field. A conversion to seconds and back rounds it up, so results are capped at it."""
 _DEFINITION_NAMES: Final = tuple(name[:-2] + "_ms" if name.endswith("_s") else name for name in CheckDefinition.__struct_fields__)
-"""The names of the fields in the contract. If a field is missing there, its conversion fails, so no field is lost in silence. All
-defaults are empty on both sides, so only the few fields with a value are converted."""
+"""The protobuf field name for each field of ``CheckDefinition``. If the message lacks a field, the conversion fails, so no field is lost
+silently. All defaults are empty on both sides, so only the few fields with a value are converted."""
 
 
 def definition_to_proto(definition: CheckDefinition) -> catalog_pb2.CheckDefinition:
-    """Durations go in whole milliseconds."""
+    """Converts a check definition. Durations are rounded to whole milliseconds."""
     message = catalog_pb2.CheckDefinition()
     _fill_definition(message, definition)
     return message
@@ -336,7 +338,7 @@ def deregistration_from_proto(message: catalog_pb2.Deregistration) -> Deregistra
 
 
 def autopilot_to_proto(settings: AutopilotConfiguration) -> catalog_pb2.AutopilotConfiguration:
-    """Durations go in whole milliseconds."""
+    """Converts the autopilot configuration. Durations are rounded to whole milliseconds."""
     return catalog_pb2.AutopilotConfiguration(
         cleanup_dead_servers=settings.cleanup_dead_servers,
         last_contact_threshold_ms=round(settings.last_contact_threshold_s * 1000),

@@ -1,4 +1,4 @@
-"""Converts the records and commands of access control to protobuf messages and back. Pure."""
+"""Converts ACL records and commands to protobuf messages and back. No I/O."""
 
 from __future__ import annotations
 
@@ -395,7 +395,8 @@ def token_grants_to_proto(grants: TokenGrants) -> acl_pb2.AclGrants:
 
 
 def shared_grants(grants: TokenGrants) -> bytes:
-    """The encoded grants with only the links of the token, so that tokens with the same links have the same bytes."""
+    """Encodes the grants with only those fields of the token that determine its permissions, so that tokens with the same policies, roles
+    and identities give the same bytes."""
     token = grants.token
     links = Token(
         "",

@@ -1,4 +1,4 @@
-"""Converts keys, transactions and sessions to protobuf messages and back. Pure. Raises ``BadRequest`` for an unknown verb or kind."""
+"""Converts keys, transactions and sessions to protobuf messages and back. No I/O. Raises ``BadRequest`` for an unknown verb or kind."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def key_value_to_proto(record: KeyValue) -> keys_pb2.KeyValue:
 
 
 def fill_key_value(message: keys_pb2.KeyValue, record: KeyValue) -> None:
-    """Fills an empty message. Within another message, this saves the copy that protobuf makes at each level."""
+    """Fills an empty message in place. For a nested message, this avoids the copy that protobuf makes at each level."""
     message.key = record.key
     message.value = record.value
     message.create_index = record.create_index

@@ -1,4 +1,4 @@
-"""Converts prepared queries to protobuf messages and back. Pure."""
+"""Converts prepared queries to protobuf messages and back. No I/O."""
 
 from __future__ import annotations
 

@@ -1,8 +1,11 @@
-"""The ``Proxy`` of a service (https://developer.hashicorp.com/consul/docs/reference/proxy/connect-proxy). Pure.
+"""Validates and normalizes the ``Proxy`` field of a service (https://developer.hashicorp.com/consul/docs/reference/proxy/connect-proxy). No
+I/O.
 
-There is no service mesh, so nothing acts on it. It is kept as JSON text, because programs compare what they read with what they wrote.
-Documented fields get the spelling of the API and must have their type: one wrong type would make a whole list unreadable for typed clients.
-Other fields, and all below ``Config`` and ``Arguments``, stay as they are written.
+rostra has no service mesh, so nothing acts on this field. It is stored as JSON text, because applications compare what they read with what
+they wrote.
+
+Documented fields get the API's spelling and must have the right type, because one wrong type would make a whole list unreadable for typed
+clients. Other fields, and everything below ``Config`` and ``Arguments``, stay as they were written.
 """
 
 from __future__ import annotations
@@ -36,19 +39,21 @@ _PROXY: Final = {
     "EnvoyExtensions": [{"Name": str, "Required": bool, "Arguments": dict, "ConsulVersion": str, "EnvoyVersion": str}],
     "AccessLogs": {"Enabled": bool, "DisableListenerLogs": bool, "Type": str, "Path": str, "JSONFormat": str, "TextFormat": str},
 }  # fmt: skip
-"""The documented fields. A dictionary is an object with these fields, and a list has any number of such objects."""
+"""The schema of the documented fields. A dictionary describes an object with these fields, and a list describes any number of such
+objects."""
 _EXPECTED: Final = {str: "a string", int: "a whole number from 0 to 65535", bool: "true or false", dict: "an object"}
 
 
 def proxy_text(written: object) -> str:
-    """The text to store for a ``Proxy`` from JSON or HCL; empty if no field has a value. Raises ``BadRequest``, which names the field."""
+    """Returns the JSON text to store for a ``Proxy`` that was parsed from JSON or HCL, or an empty string if no field has a value. Raises
+    ``BadRequest``, which names the field."""
     _check_depth(written, MAX_DEPTH)
     fields = _object(written, _PROXY, "Proxy")
     return msgspec.json.encode(fields, order="sorted").decode() if fields else ""
 
 
 def checked_proxy(text: str) -> str:
-    """``proxy_text`` of JSON text in any spelling."""
+    """Parses JSON text, and returns its normalized form (see ``proxy_text``)."""
     try:
         return proxy_text(msgspec.json.decode(text)) if text else ""
     except (msgspec.DecodeError, RecursionError):
@@ -56,7 +61,7 @@ def checked_proxy(text: str) -> str:
 
 
 def proxy_fields(service: Service) -> dict[str, Any]:
-    """The fields as reads show them, with the empty values that Consul adds."""
+    """Returns the fields as reads show them, with the empty values that Consul adds."""
     fields: dict[str, Any] = {"MeshGateway": {}, "Expose": {}, **(msgspec.json.decode(service.proxy) if service.proxy else {})}
     if "Upstreams" in fields:
         fields["Upstreams"] = [{"DestinationType": "", "MeshGateway": {}, **each} for each in fields["Upstreams"]]
@@ -64,7 +69,7 @@ def proxy_fields(service: Service) -> dict[str, Any]:
 
 
 def with_upstream_types(service: Service) -> Service:
-    """The service as an agent keeps it: an upstream without a type has the type ``service``."""
+    """Returns the service as an agent stores it: an upstream without a type gets the type ``service``."""
     if not service.proxy:
         return service
     fields = proxy_fields(service)
@@ -74,14 +79,14 @@ def with_upstream_types(service: Service) -> Service:
 
 
 def documented_fields(fields: Any, known: Any = _PROXY) -> Any:
-    """The fields of a ``Proxy`` in the spelling of the API, without those that are not documented."""
+    """Returns only the documented fields of a ``Proxy``. They must already have the API's spelling."""
     if isinstance(known, dict) and isinstance(fields, dict):
         return {name: documented_fields(value, known[name]) for name, value in fields.items() if name in known}
     return [documented_fields(each, known[0]) for each in fields] if isinstance(known, list) and isinstance(fields, list) else fields
 
 
 def destination_of(service: Service) -> str:
-    """The name of the service for which this one is a proxy; empty if there is none."""
+    """Returns the name of the service for which this one is a proxy, or an empty string if there is none."""
     return str(proxy_fields(service).get("DestinationServiceName", "")) if service.kind == CONNECT_PROXY else ""
 
 
@@ -110,7 +115,7 @@ def _value(written: object, kind: Any, path: str) -> object:
     if isinstance(kind, dict):
         return _object(written, kind, path)
     if isinstance(kind, list):
-        items = written if isinstance(written, list) else [written]  # one block of HCL
+        items = written if isinstance(written, list) else [written]  # a single HCL block
         return [_object({} if item is None else item, kind[0], f"{path}[{number}]") for number, item in enumerate(items)]
     if type(written) is not kind or (isinstance(written, int) and not 0 <= written <= 65535):
         raise BadRequest(f"{path} must be {_EXPECTED[kind]}", field=path)

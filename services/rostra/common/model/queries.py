@@ -1,4 +1,4 @@
-"""Prepared queries: stored questions for a service (https://developer.hashicorp.com/consul/api-docs/query)."""
+"""Prepared queries: stored lookups of a service's instances (https://developer.hashicorp.com/consul/api-docs/query)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class QueryTemplate(Struct, frozen=True):
-    """Makes a query answer all names that begin with its name. The texts of the query can use the groups of ``regexp``."""
+    """Makes a query match all names that start with its name. The texts of the query can refer to the groups of ``regexp``."""
 
     type: str = ""
     regexp: str = ""
@@ -23,8 +23,10 @@ class QueryTemplate(Struct, frozen=True):
 
 
 class QueryFailover(Struct, frozen=True):
-    """The datacenters that are asked if no instance here is healthy: the ``nearest_n`` nearest ones, then those in the list.
-    ``targets`` is the newer way to write such a list, and excludes the other fields."""
+    """The datacenters that are queried if no local instance is healthy: the ``nearest_n`` nearest ones, then those in ``datacenters``.
+
+    ``targets`` is the newer way to write such a list, and cannot be combined with the other fields.
+    """
 
     nearest_n: int = 0
     datacenters: tuple[str, ...] = ()
@@ -32,8 +34,8 @@ class QueryFailover(Struct, frozen=True):
 
 
 class ServiceQuery(Struct, frozen=True):
-    """What a query looks for. ``ignore_check_ids`` names checks that do not count. Each tag must be there; with "!" in front, it must not.
-    ``near`` is a node, "_agent" or "_ip"."""
+    """The instances that a query selects. ``ignore_check_ids`` names checks that do not count. An instance must have each of the ``tags``,
+    or must lack it if it starts with "!". ``near`` sorts by distance from a node, from "_agent" or from "_ip"."""
 
     service: str = ""
     failover: QueryFailover = QueryFailover()
@@ -45,12 +47,12 @@ class ServiceQuery(Struct, frozen=True):
     service_meta: Mapping[str, str] = NOTHING
     connect: bool = False
     written_empty: tuple[str, ...] = ()
-    """The lists and maps that reads show as empty and not as null, by their names in the HTTP API."""
+    """The lists and maps that were written as empty, by their names in the HTTP API. Reads show them as empty instead of null."""
 
 
 class PreparedQuery(Struct, frozen=True):
-    """A stored query. It ends with ``session``, if it has one. Without a ``token`` it acts for its caller. ``dns_ttl`` is as the client
-    wrote it."""
+    """A stored query. If it has a ``session``, it is deleted when that session is. Without a ``token``, it runs with its caller's token.
+    ``dns_ttl`` is the text that the client wrote."""
 
     id: str = ""
     name: str = ""
@@ -67,7 +69,7 @@ class PreparedQuery(Struct, frozen=True):
         return bool(self.template.type)
 
     def __repr__(self) -> str:
-        """Without the token, because logs may show it."""
+        """Omits the token, so that it cannot leak into logs."""
         return f"PreparedQuery({self.id!r}, {self.name!r})"
 
 

@@ -1,4 +1,5 @@
-"""The limits for prepared queries, like ``rules`` for the catalog. If Consul 1.8.7 refuses the same, the error has its text."""
+"""Validates prepared queries before they are proposed to the log, as ``rules`` does for the catalog. Where Consul 1.8.7 refuses the same
+input, the error has its text."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 
 MAX_ENTRIES: Final = 1024
-"""Most tags, checks or datacenters of a query."""
+"""The maximum number of tags, checks or datacenters in a query."""
 
 _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
@@ -28,7 +29,7 @@ def check_remove_query(command: RemoveQuery) -> None:
 
 
 def check_query_id(query_id: str, action: str = "failed prepared query lookup") -> None:
-    """Checks the ID in a search for a query. ``action`` is the beginning of the error."""
+    """Checks the ID in a lookup of a query. ``action`` is the start of the error text."""
     if len(query_id) != UUID_LENGTH:
         raise BadRequest(f"{action}: index error: UUID must be {UUID_LENGTH} characters", field="ID")
     if not is_query_id(query_id):

@@ -1,8 +1,8 @@
-"""Templates of prepared queries: a query that answers many names, with parts of the name in its texts. Pure.
+"""Expands prepared query templates. A template is a query that matches many names, and substitutes parts of the requested name into its
+texts (https://developer.hashicorp.com/consul/api-docs/query#prepared-query-templates). No I/O.
 
-https://developer.hashicorp.com/consul/api-docs/query#prepared-query-templates. The texts of errors are those of Consul 1.8.7. Of its
-expressions, only those of that page are supported: ``${name.full}``, ``${name.prefix}``, ``${name.suffix}`` and ``${match(N)}``, and
-``${agent.segment}``, which is always empty. ``$$`` is a dollar sign.
+The error texts are those of Consul 1.8.7. Only the expressions on that page are supported: ``${name.full}``, ``${name.prefix}``,
+``${name.suffix}``, ``${match(N)}``, and ``${agent.segment}``, which is always empty. ``$$`` is a dollar sign.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ _PART: Final = re.compile(r"\$\$|\$\{")
 _EXPRESSION: Final = re.compile(r"(\s*)(?:match\s*\(\s*(-?[0-9]{1,9})\s*\)|([A-Za-z_][A-Za-z0-9_.]*)(\s*\()?)\s*(\})?")
 
 Fill = Callable[[str, str], str]
-"""Returns a text with its expressions replaced. The second argument is its field, for errors."""
+"""A function that returns a text with its expressions replaced. Its second argument names the field, for errors."""
 
 
 class _Name:
-    """The name that was asked for, and what expressions say about it."""
+    """The name that a client requested, with the values that expressions derive from it."""
 
     def __init__(self, prefix: str, name: str, regexp: str) -> None:
         self._variables: Mapping[str, str] = {
@@ -76,7 +76,7 @@ def check_template(query: PreparedQuery) -> None:
 
 
 def fill_template(query: PreparedQuery, name: str) -> PreparedQuery:
-    """The query that a template becomes for a name. Raises ``BadRequest``."""
+    """Returns the query that results from expanding the template for a name. Raises ``BadRequest``."""
     try:
         fill = _Name(query.name, name, query.template.regexp).fill
     except PatternError as error:
@@ -88,7 +88,7 @@ def fill_template(query: PreparedQuery, name: str) -> PreparedQuery:
 
 
 def _filled(service: ServiceQuery, fill: Fill) -> ServiceQuery:
-    """Every text of the service, but not the names of metadata."""
+    """Expands every text of the service query, except the keys of metadata."""
     datacenters = _filled_list(service.failover.datacenters, "Service.Failover.Datacenters", fill)
     targets = _filled_list(service.failover.targets, "Service.Failover.Targets", fill)
     return replace(

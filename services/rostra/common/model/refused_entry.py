@@ -1,4 +1,4 @@
-"""An entry of a node that the catalog refuses."""
+"""Describes a node, service or check whose registration the catalog refuses, so that the agent can show the reason to operators."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from msgspec import Struct
 
 
 class RefusedEntry(Struct, frozen=True):
-    """A check if it has ``check_id``, else a service if it has ``service_id``, else the node itself. The other fields are for people."""
+    """A refused check if ``check_id`` is set, else a refused service if ``service_id`` is set, else the node itself. The other fields are
+    only for display."""
 
     service_id: str = ""
     service_name: str = ""

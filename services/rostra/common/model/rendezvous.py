@@ -1,4 +1,5 @@
-"""Rendezvous hashing (Thaler and Ravishankar, 1998). If a candidate comes or goes, only the keys that rank it first change their choice."""
+"""Rendezvous hashing (Thaler and Ravishankar, 1998), which assigns each key to one of several candidates. If a candidate is added or
+removed, only the keys that rank it first are reassigned."""
 
 from __future__ import annotations
 
@@ -6,5 +7,6 @@ import hashlib
 
 
 def rank(key: bytes, candidate: str) -> bytes:
-    """The lowest rank wins. ``key`` has at most 32 bytes. Agents of different versions must agree on the result."""
+    """Returns the candidate's rank for the key; the lowest rank wins. ``key`` has at most 32 bytes. Agents of different versions must agree
+    on the result."""
     return hashlib.blake2s(candidate.encode(), key=key).digest()

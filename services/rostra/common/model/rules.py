@@ -1,8 +1,8 @@
-"""The limits for the content of commands. Every listener checks them before a command is proposed. If Consul 1.8.7 refuses the same, the
-error has its text.
+"""Validates the content of catalog commands. Every API entry point runs these checks before a command is proposed to the log. Where Consul
+1.8.7 refuses the same input, the error has its text.
 
-Consul does not check ports, nor the metadata of nodes that are registered with the catalog. Programs copy labels of other systems there, so
-its limits are far above those for services, and its keys may contain any character.
+Consul checks neither ports nor the metadata of nodes that are registered directly with the catalog. Applications copy labels from other
+systems into that metadata, so its limits are far above those for services, and its keys may contain any character.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ from rostra.common.model.topics import SEPARATOR
 from rostra.errors import BadRequest
 
 MAX_NAME_LENGTH: Final = 1024
-"""Most characters of a name or ID. Consul has no limit, but each message about a node or service repeats its name."""
+"""The maximum length of a name or ID. Consul has no limit, but each message about a node or service repeats its name."""
 MAX_META_PAIRS: Final = 64
 MAX_META_KEY_LENGTH: Final = 128
 MAX_META_VALUE_LENGTH: Final = 512
 MAX_NODE_META_PAIRS: Final = 1024
 MAX_NODE_META_VALUE_LENGTH: Final = 8192
-"""A pair must fit into one TXT record."""
+"""A key and its value must fit into one DNS TXT record."""
 MAX_PORT: Final = 65535
 MAX_PORTS: Final = 64
 MAX_WEIGHT: Final = 65535
 MAX_DURATION_S: Final = 10 * 365 * 86400.0
-"""Longest interval or timeout. A longer one is a mistake, and the longest that a message can hold changes when it is decoded and
-encoded."""
+"""The longest interval or timeout. A longer one is a mistake, and the largest value that a message can hold would not survive decoding and
+encoding unchanged."""
 
 UUID_LENGTH: Final = 36
 _DASHES: Final = (8, 13, 18, 23)
@@ -131,7 +131,7 @@ def check_node_id(node: Node) -> None:
 
 
 def check_service_meta(meta: Mapping[str, str], about: str) -> None:
-    """Checks the metadata of a service. ``about`` is the beginning of the error text."""
+    """Checks the metadata of a service. ``about`` starts the error text."""
     _check_meta(meta, about, "Service.Meta", reserved="consul-")
 
 
@@ -174,7 +174,7 @@ def _check_ports(service: Service) -> None:
         raise BadRequest(f"{field} has two ports with the same name", field=field)
     if sum(each.default for each in ports) > 1:
         raise BadRequest(f"{field} has more than one default port", field=field)
-    if service.port not in (0, default_port(ports)):  # reads show the default port there, and a program may send back what it read
+    if service.port not in (0, default_port(ports)):  # reads show the default port there, and a client may send back what it read
         raise BadRequest(f"Service.Port and {field} exclude each other: mark one of the ports as the default", field="Service.Port")
 
 
@@ -213,7 +213,7 @@ def check_name(name: str, field: str) -> None:
 
 
 def check_query_meta(meta: Mapping[str, str], field: str, *, any_key: bool) -> None:
-    """Checks the metadata that a prepared query demands. ``any_key``: keys may contain any character, or be empty."""
+    """Checks the metadata that a prepared query selects by. With ``any_key``, keys may contain any character, or be empty."""
     if not any_key:
         _check_meta(meta, "Invalid prepared query", field)
     elif len(meta) > MAX_META_PAIRS:

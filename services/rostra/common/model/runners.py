@@ -1,4 +1,8 @@
-"""Which runner checks an external node (docs/guides/use/external.md). Runners and servers each decide it from the catalog. Pure."""
+"""Assigns each external node (a node without an agent) to a runner, an agent that runs the node's health checks
+(docs/guides/use/external.md). No I/O.
+
+Runners and servers each compute the same assignment from the catalog, by rendezvous hashing within the node's group.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +15,14 @@ from rostra.common.model.rendezvous import rank
 from rostra.common.model.topics import Topic, TopicKind
 
 RUNNER_SERVICE: Final = "rostra-external-checks"
-"""Each runner has this service. Its tag, if any, is the runner's group."""
+"""The service that each runner registers. Its tag, if any, is the runner's group."""
 RUNNER_CHECK: Final = f"service:{RUNNER_SERVICE}"
 RUNNER_CHECK_NAME: Final = "Runner"
 RUNNERS: Final = Topic(TopicKind.SERVICE, RUNNER_SERVICE)
 RUN_KINDS: Final = ("http", "tcp", "udp", "grpc", "h2ping")
 """The kinds of checks that runners run, as fields of ``CheckDefinition``."""
 NOT_RUN: Final = "Not run: "
-"""Begins the output of a check that its runner refuses. The reason follows."""
+"""The start of the output of a check that its runner refuses to run. The reason follows."""
 NOT_ALLOWED: Final = "external_checks.allow does not permit "
 
 Groups = dict[str, list[str]]
@@ -34,16 +38,17 @@ def group_of(node: Node) -> str:
 
 
 def is_runner(instance: ServiceInstance) -> bool:
-    """Whether it has the exact name, and the check that a runner gives itself. Another service of that name would run no checks.
+    """Whether the instance is a real runner: it has exactly the reserved name, and the check that a runner registers for itself. Another
+    service with that name would run no checks.
 
-    The catalog ignores the case of names, but the rules that reserve this one do not.
+    The letter case matters: the catalog ignores it, but the ACL rules that reserve this name do not.
     """
     has_check = any((each.check_id, each.name) == (RUNNER_CHECK, RUNNER_CHECK_NAME) for each in instance.checks)
     return has_check and instance.service.name == RUNNER_SERVICE
 
 
 def passing_runners(instances: Iterable[ServiceInstance]) -> Groups:
-    """A group that has runners, of which none passes, has an empty list."""
+    """Returns the passing runners by group. A group whose runners all fail has an empty list."""
     groups: Groups = {}
     for instance in filter(is_runner, instances):
         names = groups.setdefault(instance.service.tags[0] if instance.service.tags else "", [])
@@ -53,6 +58,6 @@ def passing_runners(instances: Iterable[ServiceInstance]) -> Groups:
 
 
 def runner_of(node: Node, groups: Groups) -> str:
-    """Returns the name of the runner that the node belongs to; empty: its group has no passing runner."""
+    """Returns the name of the node's runner, or an empty string if its group has no passing runner."""
     key = hashlib.blake2s(node.name.lower().encode()).digest()
     return min(groups.get(group_of(node), ()), key=lambda name: rank(key, name.lower()), default="")

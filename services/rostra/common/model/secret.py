@@ -1,4 +1,4 @@
-"""What the secret of a token may be. It travels as an HTTP header and as gRPC metadata, which allow only printable ASCII."""
+"""Validates the secret of a token. It is sent as an HTTP header and as gRPC metadata, which allow only printable ASCII."""
 
 from __future__ import annotations
 
@@ -14,5 +14,5 @@ def is_secret(text: str) -> bool:
 
 
 def bounded_secret(text: str) -> str:
-    """Cuts a text that is too long for a secret. The result is still too long for one."""
+    """Truncates an overlong text, but leaves it too long to be a valid secret."""
     return text[: LENGTH_MAX + 1]

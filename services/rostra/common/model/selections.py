@@ -1,4 +1,5 @@
-"""Questions about large lists, and their responses in pages (docs/design/gateway.md#large-lists)."""
+"""The types for reading a large list from the catalog page by page, instead of building a view of it
+(docs/design/gateway.md#large-lists)."""
 
 from __future__ import annotations
 
@@ -14,56 +15,58 @@ from rostra.common.model.key_responses import KeyPrefix, ListedKeys
 from rostra.common.model.topics import Topic
 
 Page: TypeAlias = Sequence[Any]
-"""Some records of one type, which the topic decides: ``Node``, ``ServiceSummary``, ``ServiceInstance`` or ``Check``."""
+"""A page of records of one type, which depends on the topic: ``Node``, ``ServiceSummary``, ``ServiceInstance`` or ``Check``."""
 SMALL: Final = 1000
-"""A view of so many entries takes a few MB, and serves stale reads in an outage. So even a first read is worth one."""
+"""Up to this many entries, a view takes only a few MB and can serve stale reads in an outage, so it is worth building even for a first
+read."""
 
 
 class Fields(enum.IntEnum):
-    """The fields that a filter names. The value is the number of ``FilterFields`` in the contract."""
+    """Which fields a filter expression refers to. The value is the number in the protobuf enum of the same name."""
 
     OWN = 0
-    """Those of the topic's records."""
+    """The fields of the topic's records."""
     CATALOG_SERVICE = 1
-    """Those of an instance without its checks. The list of services then has only the tags of the instances that match."""
+    """The fields of an instance without its checks. The list of services then has only the tags of the matching instances."""
     CHECK = 2
-    """Those of a check. Each instance has only its own checks that match."""
+    """The fields of a check. Each instance then has only its own matching checks."""
 
 
 class Selection(Struct, frozen=True):
-    """The records of a topic that a read wants."""
+    """The records of a topic that a read selects."""
 
     topic: Topic
     conditions: Conditions = NO_CONDITIONS
     fields: Fields = Fields.OWN
     filter: str = ""
     wan_addresses: bool = False
-    """Whether nodes and services have their WAN addresses, also for the filter."""
+    """Whether nodes and services are translated to their WAN addresses, before the filter is applied."""
     with_checks: bool = True
     """Whether the reader needs the checks of instances."""
 
 
 class ListedTopic(Struct, frozen=True):
-    """The selected records of one moment, in the order of a view. Read ``pages`` to the end, or close it. A page can be empty."""
+    """A consistent list of the selected records, in the order of a view. ``contact`` says how fresh they are. The caller must read
+    ``pages`` to the end, or close it. A page can be empty."""
 
     index: int
     contact: Contact
     hides: bool
-    """Whether the topic has records that the token may not see, whatever the conditions."""
+    """Whether the topic has records that the token may not see, regardless of the conditions."""
     is_empty: bool
     """Whether the topic has no records at all."""
     pages: AsyncGenerator[Page, None]
 
 
 class NearLists(Protocol):
-    """The catalog of this process, which lists its own records for the token of the present task."""
+    """Direct access to the catalog in the same process, which lists its records with the token of the current task."""
 
     def is_large(self, topic: Topic) -> bool:
-        """Whether pages answer a single read of the topic faster than a view."""
+        """Whether paging serves a single read of the topic faster than building a view."""
         ...
 
     def count_records(self, selection: Selection) -> int:
-        """How many records the conditions would be applied to."""
+        """Returns how many records the conditions would be applied to."""
         ...
 
     async def list(
@@ -75,5 +78,5 @@ class NearLists(Protocol):
     async def list_keys(
         self, wanted: KeyPrefix, consistency: Consistency, timeout_s: float | None, *, after: bytes = b"", limit: int = 0
     ) -> ListedKeys:
-        """Selects the keys behind ``after``, at most ``limit`` if that is not 0."""
+        """Selects the keys that sort after ``after``, at most ``limit`` of them unless that is 0."""
         ...

@@ -1,6 +1,6 @@
 """How other agents recognize a server: the tags of its member in gossip, and its service in the catalog.
 
-The tags differ from Consul's. So a real Consul agent never uses a rostra server, and rostra never uses a Consul server.
+The tags differ from Consul's. A real Consul agent therefore never uses a rostra server, and rostra never uses a Consul server.
 """
 
 from __future__ import annotations
@@ -18,22 +18,23 @@ ROLE_TAG: Final = "role"
 SERVER_ROLE: Final = "rostra"
 CLIENT_ROLE: Final = "rostra-client"
 CLUSTER_TAG: Final = "cluster"
-"""The cluster that a member of the LAN pool belongs to. It is empty on a server that does not know yet. Versions before 0.4 lack it."""
+"""The cluster that a member of the LAN pool belongs to. It is empty on a server that does not know its cluster yet. Versions before 0.4
+lack it."""
 RESTORED_TAG: Final = "was"
-"""On a server of a secure cluster: the ``CLUSTER_TAG`` of the lost cluster that it has restored last. Versions before 0.12 lack it."""
+"""On a server of a secure cluster, the ``CLUSTER_TAG`` of the lost cluster that it last restored. Versions before 0.12 lack it."""
 EXPECT_TAG: Final = "expect"
 """The ``bootstrap_expect`` of a server, if that is more than 1."""
 FIRST_START_S: Final = 60.0
-"""For this long, a new server waits for the others without a warning. It cannot tell a late server from a wrong join address."""
+"""How long a new server waits for the others without a warning. It cannot distinguish a late server from a wrong join address."""
 BOOTSTRAP_TAG: Final = "bootstrap"
-"""On a server with ``bootstrap``, and since version 0.9 on one with a ``bootstrap_expect`` of 1."""
+"""Set on a server with ``bootstrap``, and since version 0.9 on one with a ``bootstrap_expect`` of 1."""
 DEV_JOIN_TAG: Final = "dev_join"
-"""On a dev server with join addresses: its start time in Unix milliseconds. It is 1 in version 0.7, and earlier versions lack it."""
+"""The start time, in Unix milliseconds, of a dev server with join addresses. It is 1 in version 0.7, and earlier versions lack it."""
 ENGINE_TAG: Final = "engine"
 """``engine=etcd`` on a server whose log is on etcd. Versions before 0.5 lack it."""
 ETCD: Final = "etcd"
 SERVER_HOST_TAG: Final = "rpc_host"
-"""The IP address of the server port, if it is not that of the member. Versions before 0.6 ignore it."""
+"""The IP address of the server port, if it differs from the member's. Versions before 0.6 ignore it."""
 
 
 class DatacenterHealth(Struct, frozen=True):
@@ -42,7 +43,7 @@ class DatacenterHealth(Struct, frozen=True):
     error: str = ""
     """Why the datacenter is unreachable. Empty while it is up."""
     round_trip_s: float = 0.0
-    """0 while it is unreachable."""
+    """The round trip time, or 0 while the datacenter is unreachable."""
 
     @property
     def is_up(self) -> bool:
@@ -50,7 +51,7 @@ class DatacenterHealth(Struct, frozen=True):
 
 
 class Datacenter(Struct, frozen=True):
-    """A datacenter in the WAN pool, or a linked cluster. ``servers`` has ``HOST:PORT`` of port 8300 of each living server."""
+    """A datacenter in the WAN pool, or a linked cluster. ``servers`` has the ``HOST:PORT`` of each live server's server port (8300)."""
 
     name: str
     servers: Sequence[str] = ()
@@ -66,12 +67,13 @@ class Datacenter(Struct, frozen=True):
 
 
 def cluster_tag(cluster_id: str) -> str:
-    """The value of ``CLUSTER_TAG``: the first part of the ID, which is a random UUID."""
+    """Returns the value of ``CLUSTER_TAG``: the first part of the cluster ID, which is a random UUID."""
     return cluster_id[:8]
 
 
 def may_belong_to(tags: Mapping[str, str], cluster: str) -> bool:
-    """Whether a member with these tags can be of the cluster with this tag. An empty ``cluster`` is not known."""
+    """Whether a member with these tags can belong to the cluster with this tag. An empty ``cluster`` means unknown, and matches any
+    member."""
     return not cluster or tags.get(CLUSTER_TAG, "") in ("", cluster)
 
 
@@ -81,17 +83,18 @@ def are_on_etcd(servers: Iterable[Member]) -> bool:
 
 
 def host_in(member: Member, tag: str) -> str:
-    """The IP address in this tag, else that of the member. Other text is ignored, so that a tag cannot name a unix socket."""
+    """Returns the IP address in this tag, or else the member's address. Any other text is ignored, so that a tag cannot name a unix
+    socket."""
     return (reachable_ip(member.tags[tag]) if tag in member.tags else "") or member.address
 
 
 def server_address(member: Member) -> str:
-    """HOST:PORT of the server's gRPC port, 8300 by default."""
+    """Returns HOST:PORT of the server's gRPC port, 8300 by default."""
     return host_port(host_in(member, SERVER_HOST_TAG), member.tags["port"])
 
 
 def reads_host_tags(tags: Mapping[str, str]) -> bool:
-    """Whether the version of an agent finds the ports of a server at other hosts than that of its gossip."""
+    """Whether the agent's version (0.6 or later) can reach a server whose ports are on a different host than its gossip."""
     return not tags.get("build", "").startswith(("0.1.", "0.2.", "0.3.", "0.4.", "0.5."))
 
 
@@ -101,9 +104,14 @@ def is_server(tags: Mapping[str, str], datacenter: str) -> bool:
 
 
 def choose_server(claims: Sequence[Member], known_address: str, known_name: str = "") -> Member | None:
-    """Chooses between several servers with the same node ID: the living one at the known address, else the only living one. Returns None if
-    several are alive, all at other addresses: some run on a copy of a data directory, and it is unknown which. If none is alive, the known
-    address counts, then the known name, because a renamed server has a record for each name. After that, one that has not left counts."""
+    """Chooses between several gossip members that claim the same server's node ID.
+
+    If only one is alive, returns it. If several are, returns the one at the known address, or else None: some of them run on a copy of a
+    data directory, and it is unknown which.
+
+    If none is alive, prefers the known address, then the known name (a renamed server has a record for each name), then a member that has
+    not left.
+    """
     alive = [member for member in claims if member.status is MemberStatus.ALIVE]
     if len(alive) > 1:
         return next((member for member in alive if server_address(member) == known_address), None)
@@ -120,12 +128,13 @@ def is_rostra_agent(tags: Mapping[str, str], datacenter: str) -> bool:
 
 
 def consul_service(server_port: int) -> Service:
-    """The service on every server's node. The leader and the server itself both register it, so both must use this function."""
+    """Returns the service on every server's node. The leader and the server itself both register it, so both must use this function."""
     return Service(id=CONSUL_SERVICE, name=CONSUL_SERVICE, port=server_port)
 
 
 def tagged_addresses(address: str, wan_address: str = "") -> dict[str, str]:
-    """A node's addresses under Consul's tags: ``lan`` and ``wan``, and the same with the address family, for example ``lan_ipv4``."""
+    """Returns a node's addresses under Consul's tags: ``lan`` and ``wan``, and the same with the address family, for example
+    ``lan_ipv4``."""
     tagged = {}
     for tag, host in (("lan", address), ("wan", wan_address or address)):
         if host:
@@ -142,18 +151,18 @@ class Leader(NamedTuple):
 
 
 class RaftSource(Protocol):
-    """The servers of this datacenter, as far as this node knows them without a leader."""
+    """Provides the leader and the servers of this datacenter, as far as this node knows them. It works without a leader."""
 
     async def leader(self) -> Leader: ...
 
     def known_leader(self) -> Leader | None:
-        """The result of ``leader`` if that needs no call."""
+        """Returns the result of ``leader`` if it is available without a call, and otherwise None."""
         return None
 
     async def leader_address(self) -> str:
-        """``HOST:PORT`` of the leader; empty if none is known."""
+        """Returns ``HOST:PORT`` of the leader, or an empty string if none is known."""
         return (await self.leader()).address
 
     async def peers(self) -> Sequence[str]:
-        """``HOST:PORT`` of each server in the Raft configuration."""
+        """Returns ``HOST:PORT`` of each server in the Raft configuration."""
         ...

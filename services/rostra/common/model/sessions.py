@@ -14,15 +14,15 @@ ELECTION_TTL: Final = "15s"
 
 
 class SessionBehavior(enum.Enum):
-    """What happens to the locked keys when a session ends. The value is Consul's word."""
+    """What happens to the locked keys when a session is invalidated. The value is Consul's word."""
 
     RELEASE = "release"
     DELETE = "delete"
 
 
 class Session(Struct, frozen=True, gc=False):
-    """A session on ``node``. It ends when a check in ``node_checks`` or ``service_checks`` is critical or removed. ``ttl`` is as the client
-    wrote it. ``checks`` has the IDs from the old field of Consul's API; see ``with_bound_checks``."""
+    """A session on ``node``. It is invalidated when a check in ``node_checks`` or ``service_checks`` becomes critical or is removed.
+    ``ttl`` is the text that the client wrote. ``checks`` has the IDs from the old field of Consul's API; see ``with_bound_checks``."""
 
     id: str
     node: str
@@ -36,29 +36,30 @@ class Session(Struct, frozen=True, gc=False):
     create_index: int = 0
     modify_index: int = 0
     owns_node: bool = False
-    """Whether the session began together with its node, whose ID it has. The node is removed when the session ends, which is exactly after
-    its time to live."""
+    """Whether the session was created together with its node, whose ID it shares. The node is removed when the session is invalidated, and
+    such a session expires exactly after its TTL."""
 
 
 class CreateSession(Struct, frozen=True):
-    """Begins a session. The catalog that proposes the command has chosen the ID."""
+    """Creates a session. The catalog that proposes the command has chosen the ID."""
 
     session: Session
 
 
 class DestroySession(Struct, frozen=True):
-    """Ends a session. An unknown one is ignored."""
+    """Destroys a session. An unknown one is ignored."""
 
     id: str
 
 
 def election_session(key: bytes) -> Session:
-    """Returns the session of a candidate that has described none."""
+    """Returns the default session for an election candidate that has not specified one."""
     return Session("", "", f"election of {key.decode(errors='replace')}")
 
 
 def with_bound_checks(session: Session) -> Session:
-    """Returns the session with its ``checks`` among the ``node_checks``. The state machine only stores ``checks``."""
+    """Returns the session with its ``checks`` added to the ``node_checks``. The state machine stores ``checks``, but does not act on
+    them."""
     bound = {*session.node_checks, *session.service_checks}
     return replace(session, node_checks=(*session.node_checks, *(check for check in session.checks if check not in bound)))
 

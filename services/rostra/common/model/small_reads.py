@@ -1,4 +1,5 @@
-"""What a small read asks the catalog for, and what the catalog selects (docs/architecture.md, "A read")."""
+"""The interface through which the gateway reads small results, such as one key or one service, directly from a catalog in the same process
+(docs/architecture.md, "A read")."""
 
 from __future__ import annotations
 
@@ -12,37 +13,38 @@ from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.topics import Entry, Topic
 
 Wanted: TypeAlias = bytes | KeyPrefix | Topic
-"""A key, a list of keys, or a service or node by its name in lower case."""
+"""What to read: a key, the keys with a prefix, or the topic of a service or node, with its name in lower case."""
 
 
 class FoundEntries(Struct, frozen=True):
-    """What a token may see of a service or node."""
+    """The entries of a service or node that a token may see."""
 
     index: int
-    """The log index of its last change."""
+    """The log index of the topic's last change."""
     entries: tuple[Entry, ...]
-    """In order of key."""
+    """The entries, sorted by key."""
     hides: bool
-    """Whether it has entries that the token may not see."""
+    """Whether the topic has entries that the token may not see."""
 
 
 Found: TypeAlias = FoundKey | FoundEntries
 
 
 class NearReads(Protocol):
-    """The catalog of this process, which answers with its own records."""
+    """Direct reads from the catalog in the same process."""
 
     def fresh_now(self, consistency: Consistency) -> Contact | None:
-        """How fresh the state is, if it is fresh enough for reads that have arrived; None if they have to wait."""
+        """Returns how fresh the state is, if it is fresh enough for the reads that have arrived so far. Returns None if they have to
+        wait."""
         ...
 
     def select(self, wanted: Wanted, secret: str) -> Found | None:
-        """Reads the present state with the permissions of a token. Returns None if the result is large, if the token is not known yet, or
+        """Reads the current state with the permissions of a token. Returns None if the result is large, if the token is not known yet, or
         if it may not read the key or the whole list."""
         ...
 
     async def find(
         self, wanted: Sequence[bytes | KeyPrefix], tokens: Sequence[str], consistency: Consistency, timeout_s: float | None
     ) -> FoundKeys:
-        """Waits until the state is fresh enough, and selects each key or list for its own token. Raises ``NoLeader`` after the time."""
+        """Waits until the state is fresh enough, and reads each key or list with its own token. Raises ``NoLeader`` after the timeout."""
         ...

@@ -17,7 +17,7 @@ SEPARATOR: Final = "\0"
 
 
 class TopicKind(enum.IntEnum):
-    """The type of a topic. The value is the number in the contract."""
+    """The type of a topic. The value is the number in the protobuf enum."""
 
     NODES = 1
     SERVICES = 2
@@ -40,17 +40,23 @@ class TopicKind(enum.IntEnum):
 KEY_KINDS: Final = frozenset({TopicKind.KEY, TopicKind.KEYS, TopicKind.KEY_NAMES})
 SOME_SESSIONS: Final = frozenset({TopicKind.SESSION, TopicKind.NODE_SESSIONS})
 SHARED_INDEX: Final = SOME_SESSIONS | {TopicKind.ADDRESS}
-"""These topics have the index of larger topics, so their index also rises without a change."""
+"""These topics share the index of a larger topic, so their index can rise although they have not changed."""
 KEYS_AND_SESSIONS: Final = KEY_KINDS | SOME_SESSIONS | {TopicKind.SESSIONS}
-"""Programs can watch any number of these topics, of any size. So they have limits of their own, and discovery does not depend on them."""
+"""Applications can watch any number of these topics, of any size. They therefore have their own limits, so that they cannot affect
+discovery."""
 _BEFORE_SEPARATOR: Final = "\u0100"
 """Joins prefix and separator in the name of a topic. No ``key_text`` has this character."""
 
 
 class Topic(Struct, frozen=True, gc=False):
-    """A part of the catalog. ``name`` is a service, a node, a state of checks ("any" for all), a key or prefix as ``key_text``, a
-    session, a ``canonical_address``, or the digest of a secret. It is empty for lists. ``visible_set`` names what its reader may see;
-    empty: what everybody may see."""
+    """A watchable part of the catalog.
+
+    Depending on ``kind``, ``name`` is a service, a node, a check state ("any" for all), a key or prefix as ``key_text``, a session, a
+    ``canonical_address``, or the digest of a token's secret. It is empty for lists.
+
+    ``visible_set`` identifies what the reader's token may see, so that tokens with the same read permissions share a view. If it is empty,
+    the topic has what everybody may see.
+    """
 
     kind: TopicKind
     name: str = ""
@@ -58,21 +64,21 @@ class Topic(Struct, frozen=True, gc=False):
 
 
 NAMED: Final = (TopicKind.SERVICE, TopicKind.NODE, TopicKind.ADDRESS)
-"""The kinds of topics that discovery asks for by name."""
+"""The kinds of topics that discovery requests by name."""
 NO_NAME: Final = SEPARATOR
 """A name that no node and no service has."""
 
 NODES: Final = Topic(TopicKind.NODES)
 SERVICES: Final = Topic(TopicKind.SERVICES)
 SERVICES_WITH_INSTANCES: Final = Topic(TopicKind.SERVICES, "instances")
-"""The entries of ``SERVICES``, which here also change with each instance of their service. It is a topic of its own, because older agents
-always watch the list, and need only the names."""
+"""The same entries as ``SERVICES``, but an entry also changes whenever an instance of its service does. It is a separate topic, because
+older agents always watch the plain list, and need only the names."""
 ANY_CHECKS: Final = Topic(TopicKind.CHECKS, "any")
 SESSIONS_TOPIC: Final = Topic(TopicKind.SESSIONS)
 ACCESS_TOPIC: Final = Topic(TopicKind.ACCESS)
-"""Has no entries, because nobody may see all of them. Its index shows that a record of access control changed."""
+"""A topic without entries, because no reader may see all ACL records. Its index rises whenever one of them changes."""
 QUERIES_TOPIC: Final = Topic(TopicKind.QUERIES)
-"""Has no entries, because queries contain tokens. Its index shows that a query changed."""
+"""A topic without entries, because queries contain tokens. Its index rises whenever a query changes."""
 
 Value: TypeAlias = Node | ServiceSummary | ServiceInstance | Service | Check | KeyValue | Session | TokenGrants
 
@@ -86,12 +92,12 @@ class Entry(Struct, frozen=True, gc=False):
 
 
 ENTRY_BYTES: Final = 400
-"""Memory for an entry without its value: its objects, and its places in a view."""
+"""The memory of an entry without its value: its objects, and its slots in a view."""
 _encode: Final = msgpack.Encoder(enc_hook=repr).encode
 
 
 def weight(entry: Entry) -> int:
-    """About how many bytes of memory an entry takes in a view, with its JSON."""
+    """Estimates how many bytes of memory an entry takes in a view, including its JSON."""
     value = entry.value
     if isinstance(value, KeyValue):
         return ENTRY_BYTES + 3 * len(value.key) + len(value.value) * 7 // 3
@@ -99,62 +105,64 @@ def weight(entry: Entry) -> int:
 
 
 def token_topic(digest: bytes) -> Topic:
-    """The topic of what a token may do. Its only entry has the empty key."""
+    """Returns the topic with a token's permissions. Its only entry has the empty key."""
     return Topic(TopicKind.ACCESS, digest.hex())
 
 
 def key_topic(key: bytes) -> Topic:
-    """The topic of one key."""
+    """Returns the topic of one key."""
     return Topic(TopicKind.KEY, key_text(key))
 
 
 def keys_topic(prefix: bytes) -> Topic:
-    """The topic of all keys with that prefix."""
+    """Returns the topic of all keys with that prefix."""
     return Topic(TopicKind.KEYS, key_text(prefix))
 
 
 def key_names_topic(prefix: bytes, separator: bytes) -> Topic:
-    """The topic of the names of all keys with that prefix. Each is cut after the first separator behind the prefix, if there is one."""
+    """Returns the topic of the names of all keys with that prefix. Each name is cut after the first separator that follows the prefix, if
+    there is one."""
     return Topic(TopicKind.KEY_NAMES, f"{key_text(prefix)}{_BEFORE_SEPARATOR}{key_text(separator)}")
 
 
 def prefix_and_separator(topic: Topic) -> tuple[str, str]:
-    """The key or prefix of a topic of keys, and its separator, both as ``key_text``."""
+    """Returns the key or prefix of a KV topic, and its separator, both as ``key_text``."""
     prefix, _, separator = topic.name.partition(_BEFORE_SEPARATOR)
     return prefix, separator
 
 
 def for_older_server(topic: Topic) -> Topic:
-    """The topic, or the larger one that a server of version 0.2 has instead. Readers must be able to use both."""
+    """Returns the topic to request from a server of version 0.2: the same one, or a larger one if that version lacks it. Readers must be
+    able to use both."""
     if topic.kind is TopicKind.KEY_NAMES:
         return Topic(TopicKind.KEYS, prefix_and_separator(topic)[0], topic.visible_set)
     return Topic(TopicKind.SESSIONS, "", topic.visible_set) if topic.kind in SOME_SESSIONS else topic
 
 
 def node_key(name: str) -> str:
-    """Key in the topic of all nodes. Names are compared without case, so the key is in lower case."""
+    """Returns a node's key in the topic of all nodes. It is in lower case, because names are compared case-insensitively."""
     return name.lower()
 
 
 def instance_key(node: str, service_id: str) -> str:
-    """Key in ``service:NAME``."""
+    """Returns an instance's key in the topic ``service:NAME``."""
     return f"{node}{SEPARATOR}{service_id}"
 
 
 def check_key(node: str, check_id: str) -> str:
-    """Key in ``checks:STATE``."""
+    """Returns a check's key in the topic ``checks:STATE``."""
     return f"{node}{SEPARATOR}{check_id}"
 
 
 NODE_ENTRY_KEY: Final = "node"
-"""Key of the node itself in ``node:NAME``. By key, the checks come first, then the node, then the services."""
+"""The key of the node itself in the topic ``node:NAME``. Sorted by key, the checks come first, then the node, then the services."""
 
 
 def node_service_key(service_id: str) -> str:
-    """Key of a service in ``node:NAME``."""
+    """Returns a service's key in the topic ``node:NAME``."""
     return f"service{SEPARATOR}{service_id}"
 
 
 def node_check_key(check_id: str) -> str:
-    """Key of a check in ``node:NAME``."""
+    """Returns a check's key in the topic ``node:NAME``."""
     return f"check{SEPARATOR}{check_id}"

@@ -1,7 +1,7 @@
-"""Troubles: lasting conditions that make answers wrong or put them at risk, although every process runs.
+"""The registry of troubles: persistent problems that make responses wrong or put them at risk, although every process is running.
 
-A role reports a trouble with ``rostra.common.telemetry.troubles``. A node tells the others its troubles in a gossip tag. ``rostra status``,
-the console and the alert rules name them in the words of ``KINDS``.
+A role reports a trouble with ``rostra.common.telemetry.troubles``. A node announces its troubles to the others in a gossip tag. ``rostra
+status``, the console and the alert rules describe them with the texts in ``KINDS``.
 """
 
 from __future__ import annotations
@@ -13,18 +13,19 @@ from urllib.parse import quote, unquote
 from msgspec import Struct
 
 TROUBLE_TAG: Final = "trouble"
-"""``trouble=clock_off,namesake:web-1``. A node without troubles has no such tag."""
+"""The gossip tag, for example ``trouble=clock_off,namesake:web-1``. A node without troubles has no such tag."""
 MAX_TAG_CHARACTERS: Final = 160
-"""All tags of a member share 512 bytes."""
+"""The maximum length of the tag's value. All tags of a member share 512 bytes."""
 NO_SERVER: Final = "no_server"
-"""Only in the tag: what the other nodes are told of ``stale_views`` (``rostra.agent.node.isolation``)."""
+"""A kind that appears only in the tag: it is how a node announces ``stale_views`` to the others (``rostra.agent.node.isolation``)."""
 LOST_CLUSTER: Final = "lost_cluster"
-"""One server reports it, but it is critical at every node of the datacenter."""
+"""A kind that only one server reports, but that is critical at every node of the datacenter."""
 DIVERGED: Final = "log_diverged"
-"""The catalog of that server refuses requests with the text and the advice of this trouble."""
+"""A server with this trouble refuses requests, and returns the trouble's text and advice as the error."""
 OWN_DIRECTORY: Final = "Check that each service has its own node's data directory"
 FORGET_CLUSTER: Final = "stop the server's services, delete gossip/lan.peers from gossip's data directory, and start them again"
-"""Makes a split server accept the cluster of its Raft log, or a new one. It needs neither a token nor a leader."""
+"""The steps that make a server with separate role processes accept the cluster of its Raft log, or a new one. They need neither a token nor
+a leader."""
 _SECOND_MACHINE: Final = (
     "Give the second machine its own -node name. If its data directory is a copy, keep it, and start that machine as a new node in a new "
     "directory. Then register its services again."
@@ -33,16 +34,18 @@ _WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
 
 class Kind(Struct, frozen=True):
-    """``subject`` is the verdict of ``rostra status`` that shows it. ``text`` says what is wrong, and ``advice`` what to do."""
+    """A kind of trouble. ``subject`` is the line of ``rostra status`` that shows it. ``text`` says what is wrong, and ``advice`` what to
+    do."""
 
     subject: str
     is_critical: bool
     text: str
     advice: str
     is_gossiped: bool = True
-    """False if an outage of the servers gives it to every node at once: thousands of new tags would only add to that outage."""
+    """Whether the kind is announced in the gossip tag. It is not if a server outage causes it on every node simultaneously, because
+    thousands of tag updates would only add to that outage."""
     concerns_nodes: bool = True
-    """False if ``Trouble.about`` is the name of a datacenter, which every token may see."""
+    """Whether ``Trouble.about`` names a node. Otherwise it names a datacenter, which every token may see."""
 
 
 KINDS: Final[Mapping[str, Kind]] = {
@@ -343,8 +346,8 @@ _NOT_GOSSIPED: Final = frozenset(name for name, kind in KINDS.items() if not kin
 
 
 class Trouble(Struct, frozen=True, order=True):
-    """``kind`` is a key of ``KINDS``, or one of a newer version. ``about`` is the name of another node that it concerns. ``details`` has
-    the figures and addresses, in whole sentences; it does not travel by gossip."""
+    """One reported trouble. ``kind`` is a key of ``KINDS``, or a kind from a newer version. ``about`` is the name of another node that it
+    concerns. ``details`` has the figures and addresses, in whole sentences, and is not sent by gossip."""
 
     kind: str
     about: str = ""
@@ -352,7 +355,8 @@ class Trouble(Struct, frozen=True, order=True):
 
 
 def trouble_tag(troubles: Iterable[Trouble], room: int = MAX_TAG_CHARACTERS) -> str:
-    """The value of the tag. If it would be longer than ``room``, it has only the kinds, as many as fit, the critical ones first."""
+    """Returns the value of the tag. If it would be longer than ``room``, it lists only the kinds, as many as fit, the critical ones
+    first."""
     found = sorted({(each.kind, each.about) for each in troubles if each.kind not in _NOT_GOSSIPED})
     value = ",".join(f"{kind}:{quote(about, safe='')}" if about else kind for kind, about in found)
     if len(value) <= room:
@@ -364,7 +368,7 @@ def trouble_tag(troubles: Iterable[Trouble], room: int = MAX_TAG_CHARACTERS) -> 
 
 
 def troubles_in(tags: Mapping[str, str]) -> list[Trouble]:
-    """The troubles that a member with these tags reports."""
+    """Returns the troubles that a member with these tags reports."""
     parts = (part.partition(":") for part in tags.get(TROUBLE_TAG, "").split(",") if part)
     return [Trouble(kind, unquote(about)) for kind, _, about in parts]
 
@@ -380,5 +384,5 @@ def reaches_no_server(tags: Mapping[str, str]) -> bool:
 
 
 def reports_troubles(tags: Mapping[str, str]) -> bool:
-    """Whether the version of an agent has the tag. If not, its absence means nothing."""
+    """Whether the agent's version sets the tag. If it does not, a missing tag means nothing."""
     return not tags.get("build", "").startswith(_WITHOUT_TAG)

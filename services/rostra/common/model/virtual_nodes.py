@@ -1,4 +1,8 @@
-"""Virtual nodes hold the services, checks and sessions that clients create through a gateway replica (docs/design/agentless.md). Pure."""
+"""Virtual nodes hold the services, checks and sessions that clients create through a gateway replica, which has no agent and no node of its
+own (docs/design/agentless.md). No I/O.
+
+Each client IP address gets one virtual node, and there is one shared node without an address.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +20,12 @@ from rostra.common.model.runners import NOT_RUN
 VIRTUAL_PREFIX: Final = "agentless"
 """The name of the shared virtual node, and the prefix of all the others."""
 VIRTUAL_END: Final = VIRTUAL_PREFIX + "."
-"""Sorts after every virtual node name, for range scans."""
+"""A name that sorts after every virtual node name, for range scans."""
 VIRTUAL_KEY: Final = "rostra-agentless"
 VIRTUAL_META: Final[Mapping[str, str]] = MappingProxyType({**EXTERNAL_NODE, VIRTUAL_KEY: "true"})
 VIRTUAL_LEVEL: Final = 7
-"""The command level of a service on a virtual node. An older leader has no TTL timers."""
+"""The command level that all servers must understand before a service may be registered on a virtual node. An older leader has no TTL
+timers."""
 NO_RUNNER: Final = (
     f"{NOT_RUN}there is no passing runner; set external_checks.enabled and external_checks.allow on the servers, "
     "and with ACLs also external_checks.token. A server runs no external checks unless it has the local role, in a process with "
@@ -31,14 +36,14 @@ LOOPBACK: Final = "its target is a loopback address, but the runner is on anothe
 UNCONFIRMED: Final = (
     "Restored from a backup, and not yet confirmed by a heartbeat or a registration. To confirm it, disable maintenance mode."
 )
-"""The reason of the maintenance mode that a restore sets. Catalogs and backups store this text, so it must not change."""
+"""The reason for the maintenance mode that a restore sets. Catalogs and backups store this text, so it must not change."""
 CONFIRM_ALL: Final = "rostra maint -restored -disable"
 REPORT_S: Final = 5.0
-"""A replica reports to the leader this often."""
+"""How often a replica reports to the leader."""
 PACE_S: Final = 1.0
-"""The same for a gateway replica while virtual nodes exist, so that the leader notices a delay."""
+"""How often a gateway replica reports while virtual nodes exist, so that the leader notices a delay."""
 MAX_CARRIED: Final = 2048
-"""Heartbeats in one report."""
+"""The maximum number of TTL heartbeats that one report carries."""
 _ID_NAMESPACE: Final = uuid.UUID("6f1d3c52-8a47-4b0e-9c35-d2e7a1b84f60")
 
 
@@ -67,7 +72,8 @@ def is_loopback(host: str) -> bool:
 
 
 def with_id(node: Node) -> Node:
-    """Returns a virtual node with the ID that belongs to its name. Traefik, for one, tells instances apart by their node's ID."""
+    """Returns the virtual node with an ID that is derived from its name. Some clients, such as Traefik, distinguish instances by their
+    node's ID."""
     return replace(node, id=str(uuid.uuid5(_ID_NAMESPACE, node.name)))
 
 

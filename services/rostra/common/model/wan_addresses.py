@@ -1,4 +1,5 @@
-"""Nodes and services as other datacenters see them with ``translate_wan_addrs``: at the address with the tag ``wan``, if there is one."""
+"""Translates nodes and services to the form that other datacenters see with ``translate_wan_addrs``: the tagged address ``wan`` replaces
+the address, if there is one."""
 
 from __future__ import annotations
 

@@ -5,5 +5,5 @@
 ``name_lookup``    resolves host names, each in a thread of its own
 ``client_tls``     TLS contexts for clients
 ``http_exchange``  an HTTP request and its response, for checks and logins
-``http_route``     its way to a provider or to Kubernetes; ``proxies`` chooses the proxy
+``http_route``     connects to a login provider or Kubernetes, directly or by proxy; ``proxies`` chooses the proxy
 """

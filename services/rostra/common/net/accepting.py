@@ -1,6 +1,6 @@
-"""Accepts connections within the budget of their port (``port_budgets``).
+"""Accepts incoming connections for a listener, and refuses those that exceed its port's share of file descriptors (``port_budgets``).
 
-The event loop's own server cannot do that, because it reports a connection with TLS only after the handshake.
+asyncio's own server cannot enforce that limit, because it reports a TLS connection only after the handshake.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from rostra.connecting.keepalive import keep_alive
 
 BACKLOG: Final = 2048
 AT_ONCE: Final = 16
-"""Connections that one listener accepts in a turn of the event loop."""
+"""The most connections that one listener accepts in one iteration of the event loop."""
 PAUSE_S: Final = 0.1
 """How long a listener waits after the system could not accept a connection."""
 BEGIN_S: Final = 0.5
-"""Time for the last TLS handshakes of a listener that closes."""
+"""How long a closing listener waits for TLS handshakes that are still in progress."""
 TLS_SHUTDOWN_S: Final = 365 * 86400.0
 """Disables the event loop's limit of 30 s for closing a TLS connection, which would truncate a response that the client is still reading.
 Each protocol disconnects a closing connection that makes no progress."""
@@ -44,8 +44,12 @@ def as_streams(serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Any
 
 
 class Acceptor:
-    """Serves a bound socket until ``close``. ``port_name`` names the port. A refused connection gets ``refusal``, unless it expects
-    TLS, and is closed. While more connections wait than one turn accepts, ``on_wait`` is told for how many seconds they have waited."""
+    """Accepts connections on a bound socket until ``close``, and gives each one to a protocol made by ``connect``.
+
+    ``port_name`` selects the connection budget and labels the metric. A connection over the budget is sent the bytes ``refusal`` (nothing
+    on a TLS port) and closed. When more connections are waiting than one batch accepts, ``on_wait`` is called with the seconds that they
+    have waited.
+    """
 
     def __init__(
         self,
@@ -67,14 +71,14 @@ class Acceptor:
         self._on_wait = on_wait
         self._refused = _REFUSED.labels(port_name)
         self._beginning: dict[asyncio.Task[None], socket.socket | None] = {}
-        """Connections that the protocol does not have yet, each with its socket until the event loop takes that."""
+        """The tasks that set up accepted connections, each with its socket. The socket is None once the event loop owns it."""
         self._loop = asyncio.get_running_loop()
         keep_alive(listener)
         listener.listen(BACKLOG)
         self._listen()
 
     async def finish(self) -> None:
-        """Accepts no more connections, and waits at most ``BEGIN_S`` until the protocol has those that were accepted."""
+        """Stops accepting, and waits at most ``BEGIN_S`` until every accepted connection has been handed to its protocol."""
         if self._listener.fileno() >= 0:
             self._accept()  # closing would reset the backlog
         self._close_socket()
@@ -82,7 +86,7 @@ class Acceptor:
             await asyncio.wait(self._beginning, timeout=BEGIN_S)
 
     def close(self) -> None:
-        """Accepts no more connections. Those that the protocol has stay open."""
+        """Stops accepting, and closes the connections that are still being set up. Established connections stay open."""
         self._close_socket()
         for task, connection in self._beginning.items():
             task.cancel()
@@ -141,7 +145,7 @@ class Acceptor:
 
 
 def _waited_s(connection: socket.socket) -> float:
-    """How long the request of a new connection has waited. 0 unless it is TCP on Linux."""
+    """Returns how long ago a new connection received its last bytes, or 0 unless it is TCP on Linux."""
     try:
         (waited_ms,) = _TCP_INFO.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size))
     except (OSError, AttributeError, struct.error):
@@ -150,8 +154,10 @@ def _waited_s(connection: socket.socket) -> float:
 
 
 def has_unread_bytes(transport: asyncio.BaseTransport) -> bool:
-    """Whether the system has received something that the event loop has not read yet. After a stall, timers run first. A transport
-    that is closing reads no more."""
+    """Whether the kernel has received bytes that the event loop has not read yet. Always False for a transport that is closing.
+
+    Timeout handlers need this check, because after a stall the event loop runs its timers before it reads sockets.
+    """
     connection = None if transport.is_closing() else transport.get_extra_info("socket")
     if connection is None or connection.fileno() < 0:
         return False

@@ -1,7 +1,7 @@
 """TLS contexts for clients: health checks, logins, and requests to other agents. They are the same on every version of Python.
 
-``ssl.create_default_context`` is not used, because its flags differ between versions. From Python 3.13 on, it refuses an authority without
-a key usage (``VERIFY_X509_STRICT``), which plain ``openssl req -x509`` makes. Consul and older versions of Python accept such an authority.
+``ssl.create_default_context`` is not used, because its flags differ between versions. From Python 3.13 on, it refuses a CA certificate
+without a key usage (``VERIFY_X509_STRICT``), which plain ``openssl req -x509`` makes. Consul and older versions of Python accept such a CA.
 """
 
 from __future__ import annotations
@@ -14,14 +14,15 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
-"""Every given certificate is a trusted authority, even an intermediate one, as in Consul."""
+"""Every given certificate is a trusted CA, even an intermediate one, as in Consul."""
 _SERVICE_CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:DHE+AES:kRSA+AES:3DES:!aNULL:!eNULL:!aDSS:!PSK:!SRP"
 _LEGACY_SERVER_CONNECT: Final = 0x4
 """OpenSSL's option for servers without RFC 5746. Python names it only from 3.12 on."""
 
 
 class OwnTls(Protocol):
-    """Makes the contexts of a client that shows a certificate. ``server_name`` is the name to expect, unless it is empty."""
+    """A source of TLS contexts that present the client's own certificate. ``server_name``, if set, is the name that the server must
+    have."""
 
     server_name: str
 
@@ -31,8 +32,11 @@ class OwnTls(Protocol):
 def client_context(
     *, is_verified: bool = True, ca_file: str = "", ca_path: str = "", authorities: str = "", protocols: Sequence[str] = ()
 ) -> ssl.SSLContext:
-    """Trusts the authorities in the file, in all files of the directory, and in the PEM text. If none is given, trusts those of the system.
-    If ``is_verified`` is False, accepts any certificate. Raises ``OSError`` for an unreadable file."""
+    """Returns a client context that trusts the CAs in ``ca_file``, in all files of ``ca_path`` and in the PEM text ``authorities``.
+
+    If none is given, it trusts the system's CAs. If ``is_verified`` is False, it accepts any certificate. Raises ``OSError`` for an
+    unreadable file.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags = VERIFY_FLAGS
@@ -52,8 +56,9 @@ def client_context(
 
 
 def accept_old_services(context: ssl.SSLContext) -> None:
-    """Lets a health check reach the services that Consul's checks reach. With verification, keys need 1,024 bits, and signatures with MD5
-    or SHA-1 are refused; OpenSSL counts the handshake of TLS 1.0 and 1.1 as such a signature. Without verification, nothing is refused."""
+    """Relaxes the context, so that a health check can connect to the same legacy services as Consul's checks. With verification, keys need
+    1,024 bits, and signatures with MD5 or SHA-1 are refused; OpenSSL counts the handshake of TLS 1.0 and 1.1 as such a signature. Without
+    verification, nothing is refused."""
     is_verified = context.verify_mode is not ssl.CERT_NONE
     context.set_ciphers(f"{_SERVICE_CIPHERS}:@SECLEVEL={int(is_verified)}")
     context.options |= _LEGACY_SERVER_CONNECT
@@ -65,7 +70,7 @@ def accept_old_services(context: ssl.SSLContext) -> None:
 def _trust_directory(context: ssl.SSLContext, path: str) -> None:
     """Trusts the certificates in all files of the directory. OpenSSL itself only finds files named by a hash of their subject. Files
     without a certificate are skipped."""
-    for directory, _, names in os.walk(path):  # without a path: nothing
+    for directory, _, names in os.walk(path):  # an empty path yields nothing
         for name in names:
             with suppress(OSError):
                 context.load_verify_locations(os.path.join(directory, name))

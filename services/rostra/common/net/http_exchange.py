@@ -1,7 +1,8 @@
-"""One HTTP/1.1 request and response on a new connection (RFC 9112), for health checks and logins.
+"""Sends one HTTP/1.1 request on a new connection and reads the response (RFC 9112), for health checks and logins.
 
-The parser of the head is lenient, because only the status code matters to a check: a service that sends both a length and a transfer
-coding, or line feeds without carriage returns, is healthy. httptools parses the body; it gets a strict head instead of the server's.
+The parser of the head (status line and headers) is lenient, because only the status code matters to a check: a service that sends both a
+length and a transfer coding, or line feeds without carriage returns, is healthy. httptools parses the body; it is fed a strict, synthetic
+head instead of the server's.
 
 A library such as httpx takes nine times as much CPU time for each new connection (docs/design/local.md#checks).
 """
@@ -22,15 +23,15 @@ from rostra.common.text.text_files import utf8_or_latin1
 from rostra.connecting.streams import hang_up, write_if_open
 
 MAX_HEAD: Final = 1 << 20
-"""Most bytes of a head, as in Go's client."""
+"""The maximum size of a head in bytes, as in Go's client."""
 MAX_BODY: Final = 64 << 20
 """No more of a body is read or decompressed after this many bytes, because it may be endless. It is far above the size of real pages:
 a server logs errors if its client hangs up early."""
 MAX_PIECES: Final = 1 << 20
-"""The same limit for the chunks of a body, because each takes time however small it is."""
+"""The maximum number of chunks that are read of a body, because each takes time however small it is."""
 CHUNK: Final = 65_536
 SHOWN: Final = 80
-"""Bytes of a response that is not HTTP in the error text."""
+"""How many bytes of a non-HTTP response the error message quotes."""
 WITH_CONTENT: Final = frozenset({"POST", "PUT", "PATCH"})
 """Methods whose requests have a Content-Length even if it is 0 (RFC 9110 section 8.6); some servers require it."""
 WITHOUT_BODY: Final = frozenset({101, 204, 304})
@@ -49,11 +50,11 @@ class ExchangeError(Exception):
 
 
 class NotHttp(ExchangeError):
-    """The response is not HTTP. The text quotes its beginning."""
+    """The response is not HTTP. The text quotes its first bytes."""
 
 
 class Tail:
-    """Keeps the last ``limit`` bytes that were written, and counts all. Consul too keeps the end of an output, not its beginning."""
+    """A buffer that keeps the last ``limit`` bytes written to it, and counts all of them. Consul also keeps the end of a check's output."""
 
     def __init__(self, limit: int) -> None:
         self.total = 0
@@ -84,7 +85,7 @@ class Response(Struct):
     status_line: str = ""
     """For example ``200 OK``: the server's text without the HTTP version."""
     headers: dict[str, str] = field(default_factory=dict)
-    """Names in lower case. Of several headers with one name, the last."""
+    """The headers, with names in lower case. If a name is repeated, the last value wins."""
     head_done: bool = False
     is_complete: bool = False
     """Whether the whole body was read."""
@@ -111,8 +112,8 @@ async def exchange(
     discard_s: float = 0.0,
     decompresses: bool = False,
 ) -> None:
-    """Sends the request, reads into ``response``, and closes the connection. ``wants_body`` is asked after the head; an unwanted body is
-    read and discarded for up to ``discard_s``. Raises ``ExchangeError`` and ``OSError`` only until the head is read."""
+    """Sends the request, reads into ``response``, and closes the connection. ``wants_body`` is called after the head is read; an unwanted
+    body is read and discarded for up to ``discard_s``. Raises ``ExchangeError`` and ``OSError`` only until the head is read."""
     reader, writer = streams
     try:
         write_if_open(writer, request)
@@ -130,7 +131,7 @@ async def exchange(
 
 async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
     """Reads the head into ``response``, skips interim responses (1xx), and returns the part of the body that was read with the head. Raises
-    ``ExchangeError`` if the response is not HTTP, or if the connection ends within the head."""
+    ``ExchangeError`` if the response is not HTTP, or if the connection closes within the head."""
     received = bytearray()
     total = 0
     while True:
@@ -161,7 +162,7 @@ async def _read_body(reader: asyncio.StreamReader, response: Response, received:
     """Writes the body to ``response.tail``, starting with the bytes ``received`` with the head. Stops at the end of the body or the
     connection, at the first coding error, or after a little more than ``limit`` bytes."""
     if response.status in WITHOUT_BODY:
-        response.is_complete = response.status != 101  # after it, another protocol begins
+        response.is_complete = response.status != 101  # after 101, the connection switches to another protocol
         return
     sink = gunzip or response.tail
     collector = _Collector(response, sink)
@@ -194,7 +195,8 @@ def _take_head(head: bytes, response: Response) -> None:
 
 
 def _strict_head(headers: dict[str, str]) -> bytes:
-    """Returns a head that tells httptools where the body ends. A transfer coding takes precedence over a length (RFC 9112 section 6.3)."""
+    """Returns a synthetic head from which httptools learns where the body ends. A transfer coding takes precedence over a length (RFC 9112
+    section 6.3)."""
     length = headers.get("content-length", "")
     if "chunked" in headers.get("transfer-encoding", "").lower():
         framing = "Transfer-Encoding: chunked\r\n"
@@ -210,7 +212,7 @@ def _malformed(received: bytes) -> ExchangeError:
 
 class _Gunzip:
     """Decompresses a body into ``tail``. Drops the rest after an error, and after ``MAX_BODY`` bytes of output: a kilobyte of gzip can hold
-    a megabyte. A body that does not begin like gzip passes unchanged. ``total`` counts the compressed bytes."""
+    a megabyte. A body that does not start like gzip passes unchanged. ``total`` counts the compressed bytes."""
 
     def __init__(self, tail: Tail) -> None:
         self.total = 0

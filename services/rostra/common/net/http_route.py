@@ -1,4 +1,4 @@
-"""The way of an HTTP request to a provider or to Kubernetes: direct, or through a proxy. HTTPS passes the proxy in a tunnel."""
+"""Connects to an HTTP server, such as a login provider or Kubernetes, directly or through a proxy. HTTPS uses a CONNECT tunnel."""
 
 from __future__ import annotations
 
@@ -21,17 +21,20 @@ from rostra.connecting.streams import Streams, open_streams, write_if_open
 from rostra.errors import Unavailable
 
 MAX_HEAD: Final = 65_536
-"""Most bytes of a proxy's response to CONNECT."""
+"""The maximum size in bytes of a proxy's response to CONNECT."""
 _HEAD: Final = re.compile(rb"HTTP/1\.\d (\d{3})\b.*?\n\r?\n", re.DOTALL)
 
 
 class ProxyError(Unavailable):
-    """The proxy opened no way to the server. The text names the proxy, but quotes neither its password nor its response."""
+    """The proxy did not connect us to the server. The text names the proxy, but quotes neither its password nor its response."""
 
 
 class HttpRoute:
-    """``proxy`` is a URL; empty: the variables of the environment decide, unless ``is_direct``. Raises ``ProxyError`` if the proxy's URL
-    is invalid."""
+    """The route to one HTTP server: direct, or through a proxy.
+
+    ``proxy`` is the proxy's URL. If it is empty, the environment variables choose the proxy. With ``is_direct``, no proxy is used. Raises
+    ``ProxyError`` if the proxy's URL is invalid.
+    """
 
     def __init__(self, server: SplitResult, proxy: str = "", *, is_direct: bool = False) -> None:
         what = "the proxy" if proxy else f"the proxy in {server.scheme.upper()}_PROXY"
@@ -44,7 +47,7 @@ class HttpRoute:
 
     @property
     def through(self) -> str:
-        """The words that name the proxy in a message; empty without one."""
+        """The phrase that names the proxy in an error message, or an empty string if there is no proxy."""
         return f" through the proxy {self._proxy.hostname}" if self._proxy else ""
 
     def request(self, method: str, path: str, headers: Iterable[tuple[str, str]], body: bytes = b"") -> bytes:
@@ -93,7 +96,8 @@ async def _reach(proxy: SplitResult) -> Streams:
 
 
 async def _tunnel(streams: Streams, proxy: SplitResult, server: str) -> None:
-    """Asks for a tunnel (RFC 9110, section 9.3.6). Leaves nothing in the reader, where it would pass for data that TLS has verified."""
+    """Requests a CONNECT tunnel (RFC 9110, section 9.3.6). Raises ``ProxyError`` if the proxy refuses or sends extra bytes, because bytes
+    left in the reader would later be mistaken for data that TLS has verified."""
     reader, writer = streams
     write_if_open(writer, "\r\n".join([f"CONNECT {server} HTTP/1.1", f"Host: {server}", *map(": ".join, _login(proxy)), "", ""]).encode())
     received = b""

@@ -70,24 +70,30 @@ AS_MADE: Final = Ownership()
 
 
 class Ports:
-    """Opens the sockets of a role that is the only one to serve them. ``rostra.agent.shared_ports`` shares them."""
+    """Opens the listening sockets of a role that does not share them with another process.
+
+    The subclass in ``rostra.agent.shared_ports`` shares sockets between processes of the same role. In every method, ``listener`` is the
+    port's name in messages, such as "DNS port".
+    """
 
     can_share = False
 
     def port(self, listener: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> socket.socket:
-        """As ``bind_port``."""
+        """Returns a socket that is bound to the port; see ``bind_port``."""
         bind = partial(bind_port, listener, address, port, kind, reuse_port=reuse_port)
         return self.open(_socket_name(listener, address, port, kind), bind) if port else bind()
 
     def is_free(self, listener: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> bool:
-        """Whether ``port`` would succeed now."""
+        """Whether the method ``port`` would succeed now."""
         return bind_error(address, port, kind, reuse_port=reuse_port) == 0 or self.is_served(_socket_name(listener, address, port, kind))
 
     def implied_port(
         self, listener: str, addresses: Sequence[str], port: int, kind: socket.SocketKind, *, reuse_port: bool = False
     ) -> socket.socket | None:
-        """The socket for IPv6 beside those of ``addresses``, if they imply one. As it is a socket of its own, no IPv4 client appears with
-        a mapped address. If it cannot be opened, that is only a warning."""
+        """Returns an additional socket on all IPv6 addresses if ``addresses`` imply one (``implies_ipv6``), or else None.
+
+        It is a separate socket, so that no IPv4 client appears with a mapped address. A failure to open it is only logged as a warning.
+        """
         if not implies_ipv6(addresses) or not has_ipv6():
             return None
         try:
@@ -97,15 +103,16 @@ class Ports:
             return None
 
     def path(self, listener: str, path: str, ownership: Ownership) -> socket.socket:
-        """As ``bind_path``."""
+        """Returns a unix socket that is bound to the path; see ``bind_path``."""
         return self.open(f"{listener} {path}", partial(bind_path, listener, path, ownership))
 
     def open(self, name: str, bind: Callable[[], socket.socket]) -> socket.socket:
-        """The socket with this name, from another process or from ``bind``."""
+        """Returns the socket with this name: the one that another process shares, or else a new one from ``bind``."""
         return bind()
 
     def beside_others(self, name: str) -> AbstractContextManager[bool]:
-        """For a socket that gRPC binds within the block. Gives whether another process of the role serves it."""
+        """Returns a context manager within which gRPC binds the named socket. Its value is whether another process of the role serves that
+        socket."""
         return contextlib.nullcontext(False)
 
     def is_served(self, name: str) -> bool:
@@ -142,8 +149,8 @@ def implies_ipv6(addresses: Sequence[str]) -> bool:
 def bind_port(
     listener: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False, with_ipv4: bool = False
 ) -> socket.socket:
-    """Binds a TCP or UDP port, and listens if it is TCP. ``with_ipv4``: a socket on ``::`` takes IPv4 too. Raises ``AddressTaken`` or
-    ``Unavailable``, which name ``listener``, address and port."""
+    """Binds a TCP or UDP port, and listens if it is TCP. With ``with_ipv4``, a socket on ``::`` accepts IPv4 too. Raises ``AddressTaken``
+    or ``Unavailable``, which name ``listener``, address and port."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         made = socket.socket(family, kind)
@@ -167,13 +174,17 @@ def bind_port(
 
 
 def bind_error(address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> int | None:
-    """Returns the error number of an attempt to bind the port; 0 if it has succeeded. The probe has the port only for microseconds. It
-    never listens, so on Linux it does not hinder a TCP server with ``SO_REUSEADDR`` even then."""
+    """Tries to bind the port, and returns the error number, or 0 on success.
+
+    The probe holds the port only for microseconds. It never listens, so on Linux it does not block a TCP server with ``SO_REUSEADDR`` even
+    during that time.
+    """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         with socket.socket(family, kind) as probe:
             if kind is socket.SOCK_STREAM:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # only a listener stands in the way, not its old connections
+                # fail only if the port has a listener, not for its old connections
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if reuse_port:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             if family is socket.AF_INET6:
@@ -230,7 +241,7 @@ def remove_closed_socket(path: str) -> None:
 
 
 def refusal(listener: str, place: str, error: OSError) -> RostraError:
-    """The error for an address that cannot be bound."""
+    """Returns the error to raise for an address that cannot be bound."""
     reason = os.strerror(error.errno) if error.errno else str(error)
     kind = AddressTaken if error.errno == errno.EADDRINUSE else Unavailable
     flag = _PORT_FLAGS.get(listener) if kind is AddressTaken and "/" not in place else None

@@ -14,13 +14,13 @@ from typing import Any
 
 class NameLookup:
     """Runs each lookup in a daemon thread, because ``getaddrinfo`` cannot be cancelled. Concurrent calls for one name share a thread.
-    The threads have no common limit, because the names of one silent zone would use it up."""
+    The threads have no common limit, because the names of one unresponsive DNS zone would use it up."""
 
     def __init__(self) -> None:
         self._running: dict[Hashable, asyncio.Future[list[Any] | Exception]] = {}
 
     async def getaddrinfo(self, host: str, port: int | None, **options: int) -> list[Any]:
-        """As ``socket.getaddrinfo``."""
+        """Returns the same result as ``socket.getaddrinfo``."""
         key = (host, port, *options.items())
         if key not in self._running:
             self._start(key, partial(socket.getaddrinfo, host, port, **options))

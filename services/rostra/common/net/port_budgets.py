@@ -18,7 +18,8 @@ from weakref import WeakSet
 log = logging.getLogger("rostra.agent")
 
 PORTS_SHARE: Final = 0.85
-"""The files that no port may use are for the Raft log, snapshots, health checks and outgoing connections."""
+"""The fraction of the open files limit that all ports together may use. The rest is for the Raft log, snapshots, health checks and outgoing
+connections."""
 GRPC_SHARES: Final = {"server": 0.25, "grpc": 0.15, "grpc_addr": 0.10, "dev": 0.10}
 OPEN_PER_FREE: Final = 9
 """A port is full when it has this many connections for each free descriptor."""
@@ -27,7 +28,7 @@ WARN_S: Final = 60.0
 
 
 def open_files_limit() -> int:
-    """How many files this process may have open. Unlimited counts as the largest value that gRPC's options accept."""
+    """Returns how many files this process may have open. Unlimited counts as the largest value that gRPC's options accept."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return limit if 0 < limit < 2**31 else 2**31 - 1
 
@@ -79,7 +80,8 @@ def budget_of(port: str) -> PortBudget:
 
 
 class _CountedSocket(socket.socket):
-    """A member of ``counted`` while it is open. At the end of a connection, asyncio closes its socket, and uvloop detaches it."""
+    """A socket that is in the set ``counted`` while it is open. When a connection ends, asyncio closes its socket and uvloop detaches
+    it."""
 
     __slots__ = ("_counted",)
 

@@ -1,5 +1,8 @@
-"""Which proxy a request takes, by the rules of Consul and kubectl (https://pkg.go.dev/golang.org/x/net/http/httpproxy).
-Those of urllib differ: it knows no networks in ``NO_PROXY``, and asks the proxy for a server on loopback."""
+"""Chooses the proxy for a request from the environment, by the rules of Consul and kubectl
+(https://pkg.go.dev/golang.org/x/net/http/httpproxy).
+
+urllib's rules differ: it supports no networks in ``NO_PROXY``, and uses the proxy even for a server on loopback.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +14,11 @@ from urllib.parse import SplitResult, urlsplit
 
 PORTS: Final = {"http": 80, "https": 443}
 _LOOPBACK: Final = ("localhost", "localhost.", "127.0.0.0/8", "::1", "::ffff:127.0.0.0/104")
-"""Logins send secrets to these hosts without encryption, so no spelling of them may take the proxy."""
+"""Hosts that never use the proxy, in every spelling, because logins send secrets to them without encryption."""
 
 
 def proxy_for(server: SplitResult, environment: Mapping[str, str]) -> str:
-    """Returns the URL of the proxy; empty: none."""
+    """Returns the URL of the proxy for ``server``, or an empty string for a direct connection."""
 
     def variable(name: str) -> str:
         return environment.get(name.upper()) or environment.get(name, "")
@@ -29,7 +32,8 @@ def proxy_for(server: SplitResult, environment: Mapping[str, str]) -> str:
 
 
 def _covers(entry: str, host: str, port: int) -> bool:
-    """A domain covers itself and the names below it; with ``.`` or ``*.`` before it, only those."""
+    """Whether a ``NO_PROXY`` entry matches the host. A domain matches itself and its subdomains; with a leading ``.`` or ``*.``, only its
+    subdomains."""
     with suppress(ValueError):
         return ip_address(host) in ip_network(entry, strict=False)
     try:

@@ -1,5 +1,5 @@
 """Programs that the configuration makes an agent run.
 
-``command``   runs a program without blocking the event loop, and kills what it leaves
+``command``   runs a program without blocking the event loop, and kills the processes that it leaves behind
 ``look_ups``  the entries of ``retry_join`` that name a command or a cloud instead of an address
 """

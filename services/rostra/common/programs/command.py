@@ -1,4 +1,4 @@
-"""Runs the program of a check, a watch or a look-up of addresses, and kills all processes that it leaves.
+"""Runs the program of a health check, a watch or an address lookup, and kills all processes that it leaves behind.
 
 Does not use asyncio.create_subprocess_exec: uvloop's version forks the whole agent, which takes 5.4 ms of CPU time. The vfork of
 ``subprocess`` and a pidfd take 0.33 ms (docs/design/local.md#checks).
@@ -22,15 +22,16 @@ from rostra.common.process_limits import start_program
 
 CHUNK: Final = 65_536
 LAST_OUTPUT_S: Final = 1.0
-"""Wait for processes that still have the output open when the program has ended: with ``exec > >(tee log)``, ``tee`` has the last lines."""
+"""How long to wait, after the program has exited, for processes that still have its output open. With ``exec > >(tee log)``, for example,
+``tee`` writes the last lines."""
 KILL_LIMIT_S: Final = 1.0
-"""Wait for a killed program. It ends at once unless it hangs in the kernel."""
+"""How long to wait for a killed program. It exits immediately unless it hangs in the kernel."""
 ORPHANS_S: Final = 0.1
 
 
 class Command:
     """Runs ``args`` repeatedly, one run at a time, each in its own session and process group. With ``grace_s``, the group gets SIGTERM
-    that long before SIGKILL. With ``may_leave``, what the program has started goes on after the program has ended by itself.
+    that long before SIGKILL. With ``may_leave``, the program's child processes keep running if the program exits on its own.
     Text in ``args`` is encoded with the locale, as it was typed; see ``rostra.common.text.typed_text``."""
 
     def __init__(self, args: Sequence[str | bytes], *, grace_s: float = 0.0, may_leave: bool = False) -> None:
@@ -42,13 +43,15 @@ class Command:
     async def run(
         self, tail: Tail, timeout_s: float | None, *, stdin: bytes = b"", errors: Tail | None = None, variables: Mapping[str, str] = {}
     ) -> int:
-        """Writes the output to ``tail``, standard error too unless ``errors`` is given, and returns the exit code, negative for a signal.
-        The program need not read ``stdin``. After it has ended, waits up to ``LAST_OUTPUT_S`` for processes that still have its output
-        open, then kills the rest of its process group. Kills the whole group after ``timeout_s`` (``TimeoutError``), or if the caller is
-        cancelled.
+        """Runs the program once, and returns its exit code, which is negative for a signal.
 
-        Raises ``OSError`` if the program cannot be started. Raises ``TimeoutError`` at once while a killed program of an earlier run still
-        exists: it may hang in the kernel for as long as a file system hangs."""
+        Standard output goes to ``tail``, and so does standard error unless ``errors`` is given. The program need not read ``stdin``. After
+        it has exited, waits up to ``LAST_OUTPUT_S`` for processes that still have its output open, then kills the rest of its process
+        group. Kills the whole group after ``timeout_s`` (``TimeoutError``), or if the caller is cancelled.
+
+        Raises ``OSError`` if the program cannot be started. Raises ``TimeoutError`` immediately while a killed program of an earlier run
+        still exists: it may hang in the kernel for as long as a file system hangs.
+        """
         if self._process is not None:
             raise TimeoutError
         with contextlib.ExitStack() as ours:
@@ -92,7 +95,7 @@ class Command:
                 ended.add_done_callback(lambda _: self._clear(process, kills))
 
     def _clear(self, process: subprocess.Popen[bytes], kills: bool) -> None:
-        """Cleans up after a program that has ended. Kills its group before the wait: after the wait, the kernel may give the number to
+        """Cleans up after a program that has exited. Kills its group before reaping it, because afterwards the kernel may reuse the ID for
         another process."""
         if kills:
             _kill_group(process)
@@ -102,13 +105,16 @@ class Command:
 
 
 def ending(code: int) -> str:
-    """Says how a program has ended."""
+    """Describes an exit code for a message."""
     return f"exit status {code}" if code >= 0 else f"signal {-code}"
 
 
 class _Output:
-    """A pipe from a program to ``tail``. Each stack closes one end. With ``stays``, the pipe is read until its last writer has closed it,
-    because a process that the program has left would end at its next write to a closed pipe."""
+    """A pipe that copies a program's output to ``tail``. The two exit stacks close the parent's end and the child's end.
+
+    With ``stays``, the pipe is read until its last writer has closed it, because a child process that outlives the program would die at its
+    next write to a closed pipe.
+    """
 
     def __init__(self, tail: Tail, ours: contextlib.ExitStack, theirs: contextlib.ExitStack, *, stays: bool) -> None:
         self.closed = asyncio.Event()
@@ -168,7 +174,7 @@ def _feed(data: bytes, ours: contextlib.ExitStack, theirs: contextlib.ExitStack)
 
 
 def end_of(process: subprocess.Popen[bytes]) -> asyncio.Future[None]:
-    """Returns a future that is done when the process has ended. The caller must still call ``wait``."""
+    """Returns a future that is done when the process has exited. The caller must still call ``wait``."""
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[None] = loop.create_future()
     try:
@@ -207,13 +213,13 @@ def _wait_in_thread(process: subprocess.Popen[bytes], ended: asyncio.Future[None
 
 
 def _kill_group(process: subprocess.Popen[bytes], number: int = signal.SIGKILL) -> None:
-    with contextlib.suppress(ProcessLookupError, PermissionError):  # all have ended, or run as another user
+    with contextlib.suppress(ProcessLookupError, PermissionError):  # all have exited, or run as another user
         os.killpg(process.pid, number)
 
 
 def _reap_orphans(loop: asyncio.AbstractEventLoop, group: int) -> None:
-    """Waits for the killed processes of a group. An agent that is process 1 of its container becomes their parent. Until it has waited for
-    them, the kernel does not reuse the group's number."""
+    """Reaps the killed processes of a group, and retries until none is left. An agent that is process 1 of its container becomes their
+    parent. The kernel does not reuse the group's ID until they are reaped."""
     try:
         while os.waitpid(-group, os.WNOHANG)[0]:
             pass

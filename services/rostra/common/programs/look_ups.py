@@ -1,7 +1,7 @@
-"""Entries of ``retry_join`` that say how to find addresses: ``exec=COMMAND``, and ``provider=NAME key=value …``
+"""Parses the entries of ``retry_join`` that describe how to look up addresses: ``exec=COMMAND`` and ``provider=NAME key=value …``
 (https://developer.hashicorp.com/consul/docs/install/cloud-auto-join).
 
-An entry may have access keys. So no message quotes it, and the text of a ``LookUp`` has only the provider or the program.
+An entry may contain access keys, so no message quotes it, and the string value of a ``LookUp`` shows only the provider or the program.
 """
 
 from __future__ import annotations
@@ -42,8 +42,11 @@ _BEGINNING: Final = re.compile(r"\s*[\w.-]+\s*=")
 
 
 class LookUp(str):
-    """A checked entry. As a string it is safe to show. ``args`` is the command of ``exec=``; ``pairs`` has the keys of a provider.
-    ``is_typed``: it is from a flag or a variable, so its text was decoded with the locale."""
+    """A validated lookup entry. Its string value hides all secrets and is safe to show.
+
+    ``args`` is the command of ``exec=``, and ``pairs`` holds the options of a provider. ``is_typed`` is True if the entry came from a flag
+    or an environment variable, so that its text was decoded with the locale.
+    """
 
     __slots__ = ("args", "is_typed", "pairs", "provider")
 
@@ -71,7 +74,8 @@ class LookUp(str):
         return [key for key in self.pairs if key not in KEYS[self.provider]]
 
     def without_secrets(self, text: str) -> str:
-        """``text`` without the access keys of the entry, and without those arguments of its command that are long enough to be one."""
+        """Returns ``text`` without the access keys of the entry, and without those arguments of its command that are long enough to be
+        one."""
         arguments = [part for each in self.args[1:] for part in (each, each.rpartition("=")[2]) if len(part) >= _SHORTEST_SECRET]
         for secret in filter(None, (*arguments, *map(self.pairs.get, _SECRET_KEYS))):
             text = text.replace(secret, HIDDEN)
@@ -79,12 +83,12 @@ class LookUp(str):
 
 
 def is_look_up(text: str) -> bool:
-    """Whether an entry begins with ``key=``. No address does."""
+    """Whether an entry starts with ``key=``. No address does."""
     return _BEGINNING.match(text) is not None
 
 
 def read_look_up(text: str) -> LookUp:
-    """Raises ``ValueError`` for a mistake, and if the library of the provider is not installed."""
+    """Parses a lookup entry. Raises ``ValueError`` if it is invalid, or if the provider's library is not installed."""
     if "\0" in text:
         raise ValueError("an entry cannot have the character NUL")
     name, _, command = text.partition("=")
@@ -145,7 +149,7 @@ def _check(provider: str, pairs: Mapping[str, str]) -> None:
 
 
 def kubeconfig_of(pairs: Mapping[str, str]) -> str:
-    """The file that says how to reach Kubernetes. Empty: the service account of the pod is used."""
+    """Returns the path of the kubeconfig file, or an empty string if the pod's service account is to be used."""
     default = os.path.expanduser(DEFAULT_KUBECONFIG)
     return pairs.get("kubeconfig") or (default if os.path.exists(default) else "")
 

@@ -1,4 +1,4 @@
-"""Client of ``AclService``. Takes and returns domain values."""
+"""Client of ``AclService``, which manages tokens, policies, roles, logins and node admission. Takes and returns domain values."""
 
 from __future__ import annotations
 
@@ -48,13 +48,13 @@ _CREATION: Final = attrgetter("create_index")
 
 
 class AccessClient(ServerClient):
-    """The records of access control. A change in the own datacenter has taken effect in this process when its method returns."""
+    """Reads and writes ACL records. A change in the local datacenter has taken effect in this process when its method returns."""
 
     stub = AclServiceStub
 
     async def bootstrap(self, secret: str = "") -> Token:
-        """Makes the first management token, with this secret or a random one. Raises ``PermissionDenied`` if there was one already, and
-        ``Unsupported`` if a server on the way cannot take a secret."""
+        """Creates the first management token, with this secret or a random one. Raises ``PermissionDenied`` if ACLs are already
+        bootstrapped, and ``Unsupported`` if a server that handles the request does not support a given secret."""
         if not secret:
             response = await self._call("BootstrapAcl", acl_pb2.BootstrapAclRequest(), Repeat.NEVER)
             return token_from_proto(response.token)
@@ -67,20 +67,22 @@ class AccessClient(ServerClient):
             ) from None
 
     async def resolve(self, secret: str) -> tuple[Token, Sequence[Policy], Sequence[Role]]:
-        """The token with that secret, without it, the policies of the token and its roles, and the roles. Raises ``PermissionDenied``."""
+        """Returns the token that has this secret (with the secret omitted), the policies of the token and of its roles, and the roles.
+        Raises ``PermissionDenied``."""
         request = acl_pb2.ResolveAclTokenRequest(secret_id=secret)
         response = await self._call("ResolveAclToken", request)
         return token_from_proto(response.token), [*map(policy_from_proto, response.policies)], [*map(role_from_proto, response.roles)]
 
     async def own_token(self, secret: str, options: ReadOptions = DEFAULT) -> Result[Token]:
-        """The token with that secret, without it. Raises ``PermissionDenied``. A server of version 0.2 does not wait for a change."""
+        """Returns the token that has this secret, with the secret omitted. Raises ``PermissionDenied``. A server of version 0.2 does not
+        wait for a change."""
         request = acl_pb2.ResolveAclTokenRequest(secret_id=secret, options=options_to_proto(options))
         response = await self._call("ResolveAclToken", request, wait_s=blocking_s(options))
         response.meta.index = response.meta.index or response.index
         return result_from(token_from_proto(response.token), response.meta)
 
     async def expanded(self, accessor_id: str, options: ReadOptions = DEFAULT) -> Result[tuple[Token, Expansion]]:
-        """A token with what its permissions follow from. Raises ``NotFound``."""
+        """Returns a token together with the records that determine its permissions. Raises ``NotFound``."""
         request = acl_pb2.GetAclRecordRequest(options=options_to_proto(options), kind=acl_pb2.ACL_KIND_TOKEN, id=accessor_id, expanded=True)
         response = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
         if not response.HasField("expansion"):
@@ -99,12 +101,13 @@ class AccessClient(ServerClient):
         return stored, response.warnings
 
     async def clone(self, accessor_id: str, description: str = "") -> Token:
-        """Makes a token with the links of another one. Returns it."""
+        """Creates and returns a token with the same policies, roles and identities as another one."""
         request = acl_pb2.CloneAclTokenRequest(accessor_id=accessor_id, description=description)
         return token_from_proto((await self._call("CloneAclToken", request, Repeat.NEVER)).token)
 
     async def invite(self, terms: Invitation, ttl_ns: int = 0, *, never_expires: bool = False) -> tuple[Token, str]:
-        """Makes an invitation. Returns its token without the secret, and the text for ``-invite``."""
+        """Creates an invitation, with which new nodes join the cluster. Returns its token without the secret, and the text for
+        ``-invite``."""
         request = acl_pb2.CreateInvitationRequest(
             for_servers=terms.for_servers,
             for_edges=terms.for_edges,
@@ -123,7 +126,7 @@ class AccessClient(ServerClient):
         return token_from_proto(response.token), response.text
 
     async def admitted_nodes(self, *, only_edges: bool = False) -> Sequence[AdmittedNode]:
-        """The nodes of a cluster that admits them, in order of name."""
+        """Returns the nodes that were admitted to a secure cluster, sorted by name. With ``only_edges``, returns only replicas."""
         pages = self._pages("ListAdmittedNodes", acl_pb2.ListAdmittedNodesRequest(only_edges=only_edges))
         nodes = {each.name: (each, page.lists_policies) async for page in pages for each in page.nodes if each.is_edge or not only_edges}
         return [admitted_node_from_proto(each, lists_policies=listed) async for each, listed in in_slices(nodes.values())]
@@ -147,43 +150,46 @@ class AccessClient(ServerClient):
         return await self._catch_up((await self._call("DeleteAclRecord", request, Repeat.WITH_ID)).index)
 
     async def login(self, auth_method: str, bearer_token: str, meta: Mapping[str, str] | None = None) -> Token:
-        """Makes a token for the credentials of another system. Raises ``PermissionDenied`` if they are not valid."""
+        """Creates a token in exchange for the credentials of another system. Raises ``PermissionDenied`` if they are not valid."""
         request = acl_pb2.LoginAclRequest(auth_method=auth_method, bearer_token=bearer_token, meta=meta or {})
         return token_from_proto((await self._call("LoginAcl", request, Repeat.NEVER)).token)
 
     async def oidc_methods(self) -> Sequence[tuple[str, str]]:
-        """The name and the display name of each auth method of the type ``oidc``."""
+        """Returns the name and the display name of each auth method of the type ``oidc``."""
         return [(each.name, each.display_name) for each in (await self._call("ListOidcMethods", acl_pb2.ListOidcMethodsRequest())).methods]
 
     async def begin_oidc_login(self, auth_method: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
-        """The address of the provider for the browser. Not repeated, so that an error of the provider is reported at once."""
+        """Starts an OIDC login, and returns the provider's URL for the browser. The call is not retried, so that an error of the provider
+        is reported immediately."""
         request = acl_pb2.BeginOidcLoginRequest(auth_method=auth_method, redirect_uri=redirect_uri, client_nonce=client_nonce, meta=meta)
         return str((await self._call("BeginOidcLogin", request, Repeat.NEVER)).auth_url)
 
     async def finish_oidc_login(self, auth_method: str, callback: OidcCallback) -> Token:
-        """Makes a token for the response of the provider. Raises ``PermissionDenied`` if that is not valid."""
+        """Creates a token in exchange for the response of the provider. Raises ``PermissionDenied`` if that is not valid."""
         request = acl_pb2.FinishOidcLoginRequest(auth_method=auth_method, **asdict(callback))
         return token_from_proto((await self._call("FinishOidcLogin", request, Repeat.NEVER)).token)
 
     async def logout(self) -> int:
-        """Removes the token that the present task acts for. Returns the log index. Raises ``PermissionDenied`` if no login made
-        it."""
+        """Deletes the token that the current task acts for, and returns the log index. Raises ``PermissionDenied`` if the token was not
+        created by a login."""
         response = await self._call("LogoutAcl", acl_pb2.LogoutAclRequest(), Repeat.NEVER)
         return await self._catch_up(response.index)
 
     async def replication(self) -> Replication:
-        """The state of the replication from the primary datacenter to that of the server."""
+        """Returns the state of ACL replication from the primary datacenter to the server's datacenter."""
         return await AccessReplicationClient(self._servers).of(self._datacenter).status()
 
     async def explain(self, questions: Sequence[Question], token: str = "") -> tuple[str, Sequence[Verdict]]:
-        """What a token may do: its accessor ID, and a verdict for each question. ``token`` is a secret or accessor ID; empty: the token
-        that the present task acts for."""
+        """Evaluates authorization checks for a token. Returns the token's accessor ID, and one decision for each check.
+
+        ``token`` is a secret or an accessor ID. If it is empty, the token that the current task acts for is used.
+        """
         request = acl_pb2.ExplainAclRequest(token=token, questions=map(question_to_proto, questions))
         response = await self._call("ExplainAcl", request)
         return response.accessor_id, [verdict_from_proto(decision) for decision in response.decisions]
 
     async def get(self, kind: AccessKind, record_id: str = "", options: ReadOptions = DEFAULT, *, name: str = "") -> Result[AccessRecord]:
-        """The record with that ID or name. Raises ``NotFound``."""
+        """Returns the record with that ID or name. Raises ``NotFound``."""
         request = acl_pb2.GetAclRecordRequest(
             options=options_to_proto(options),
             kind=acl_pb2.AclKind.ValueType(kind.value),
@@ -205,8 +211,8 @@ class AccessClient(ServerClient):
         secrets: bool = False,
         invitations: bool = False,
     ) -> Result[Sequence[AccessRecord]]:
-        """The records of a kind, in order of creation. At most one filter may be set, and that of ``options``. ``secrets``: tokens
-        have theirs."""
+        """Returns the records of a kind, in order of creation. At most one filter argument may be set, in addition to the filter in
+        ``options``. With ``secrets``, tokens include their secrets."""
         meta, after, pages = None, "", []
         while meta is None or after:
             request = acl_pb2.ListAclRecordsRequest(
@@ -233,5 +239,5 @@ class AccessClient(ServerClient):
 
 
 def _naming(record: AccessRecord) -> str:
-    """The field of a record that version 0.2 drops."""
+    """Returns the value of the record's field that a server of version 0.2 does not store."""
     return record.name if isinstance(record, Token) else record.token_name_format if isinstance(record, AuthMethod) else ""

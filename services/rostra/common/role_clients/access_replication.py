@@ -1,4 +1,4 @@
-"""Client of ``AclReplicationService``. Takes and returns domain values."""
+"""Client of ``AclReplicationService``, which copies ACL records from the primary datacenter. Takes and returns domain values."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
 
 
 class AccessChanges(Struct, frozen=True):
-    """A part of what changed. With ``is_complete``, all records up to ``index`` were sent."""
+    """One batch of changed and removed ACL records. ``is_complete`` is True once all records up to ``index`` have been sent."""
 
     records: Sequence[Copied]
     removed: Sequence[tuple[AccessKind, str]]
@@ -24,12 +24,12 @@ class AccessChanges(Struct, frozen=True):
 
 
 class AccessReplicationClient(ServerClient):
-    """Asks how far the records of the primary datacenter are copied."""
+    """Queries the progress of ACL replication from the primary datacenter."""
 
     stub = AclReplicationServiceStub
 
     async def status(self, timeout_s: float = 0.0) -> Replication:
-        """Raises ``Unsupported`` if the catalog has no access control."""
+        """Returns the replication status. Raises ``Unsupported`` if the catalog has no access control."""
         response = await self._call("GetAclReplication", acl_replication_pb2.GetAclReplicationRequest(), timeout_s=timeout_s)
         return Replication(
             primary=response.primary,

@@ -22,7 +22,7 @@ from rostra.v1.agent_pb2_grpc import AgentServiceStub
 LEAVE_TIMEOUT_S: Final = 60.0
 """Leaving takes longer than other calls, since the agent first waits for the configured drain time."""
 ALL_PROCESSES_TIMEOUT_S: Final = 30.0
-"""A command to all processes of a node waits for the slowest one, and must still name it."""
+"""A command to all processes of a node waits for the slowest one, and needs time to name that process in its error."""
 
 
 class LocalCheck(Struct, frozen=True):
@@ -46,16 +46,18 @@ class AgentDescription(Struct, frozen=True):
 
 
 class AgentClient:
-    """Methods raise the same ``rostra.errors`` as the agent. ``limit_s`` is the default time limit of a call."""
+    """Calls the agent's local role. Methods raise the same ``rostra.errors`` as the agent. ``limit_s`` is the default time limit of a
+    call."""
 
     def __init__(self, channel: aio.Channel, limit_s: float = HOLD_S, *, is_replica: bool = False) -> None:
         self._limit_s = limit_s
         self._heartbeat_limit_s = None if is_replica else limit_s
-        """A replica limits each step itself. An earlier timeout would answer a request whose status change is still in flight."""
+        """None on a replica, which applies its own timeout to each step. An earlier timeout here would fail a request whose status change
+        is still in flight."""
         self._stub = AgentServiceStub(channel)
 
     async def get_self(self, timeout_s: float = 0.0) -> AgentDescription:
-        """The identity, version, configuration and statistics of the agent."""
+        """Returns the identity, version, configuration and statistics of the agent."""
         response = await answer_of(self._stub.GetSelf(agent_pb2.GetSelfRequest(), timeout=timeout_s or self._limit_s))
         node = response.node
         return AgentDescription(
@@ -66,11 +68,11 @@ class AgentClient:
         )
 
     async def get_host(self) -> str:
-        """Facts about the machine as a JSON object, in the shape of ``/v1/agent/host``."""
+        """Returns facts about the machine as a JSON object, in the shape of ``/v1/agent/host``."""
         return str((await answer_of(self._stub.GetHost(agent_pb2.GetHostRequest(), timeout=self._limit_s))).facts_json)
 
     async def list_services(self, *, service_id: str = "", name: str = "", timeout_s: float = 0.0) -> Sequence[Service]:
-        """The services of this node, in order of ID. ``service_id`` and ``name`` select services."""
+        """Returns the services of this node, in order of ID. ``service_id`` and ``name`` select services."""
 
         def ask(after: str) -> Awaitable[agent_pb2.ListLocalServicesResponse]:
             request = agent_pb2.ListLocalServicesRequest(paged=True, after=after, service_id=service_id, service_name=name)
@@ -87,7 +89,8 @@ class AgentClient:
         return service_from_proto(response.service)
 
     async def list_checks(self, *, concerning: Sequence[str] = (), timeout_s: float = 0.0) -> Sequence[Check]:
-        """The checks of this node, in order of ID. ``concerning``: only those of these services, by ID, and of the node itself."""
+        """Returns the checks of this node, in order of ID. If ``concerning`` has service IDs, returns only the checks of those services and
+        of the node itself."""
 
         def ask(after: str) -> Awaitable[agent_pb2.ListLocalChecksResponse]:
             request = agent_pb2.ListLocalChecksRequest(paged=True, after=after, concerning=concerning)
@@ -97,7 +100,8 @@ class AgentClient:
         return [check_from_proto(check) async for response in pages for check in response.checks]
 
     async def list_refused(self, service_name: str = "") -> Sequence[RefusedEntry]:
-        """What the catalog refuses of this node. ``service_name``: only what concerns the instances of this service."""
+        """Returns this node's services and checks that the catalog refused to register. With ``service_name``, returns only the entries for
+        instances of that service."""
         request = agent_pb2.ListRefusedEntriesRequest(service_name=service_name, paged=True)
         found: list[agent_pb2.RefusedEntry] = []
         while True:

@@ -1,4 +1,8 @@
-"""Client of ``AgentlessService``. It carries the messages of AgentService unchanged; ``kind`` is the name of their field."""
+"""Client of ``AgentlessService``, which serves the agent API for applications that have no agent. The servers keep a virtual node for each
+of them.
+
+The service carries the messages of ``AgentService`` unchanged. ``kind`` is the name of the field that holds such a message.
+"""
 
 from __future__ import annotations
 
@@ -13,17 +17,18 @@ from rostra.v1.agentless_pb2_grpc import AgentlessServiceStub
 
 
 class AgentlessClient(ServerClient):
-    """``address`` is that of the application, and selects the virtual node."""
+    """Reads and changes virtual nodes. ``address`` is the application's address, and selects its virtual node."""
 
     stub = AgentlessServiceStub
 
     @cached_property
     def changes(self) -> dict[int, float]:
-        """When each pending change began, the oldest first. A TTL may already run while its application still waits for the response."""
+        """The start time of each pending change, oldest first. A TTL may already be running while its application still waits for the
+        response."""
         return {}
 
     async def call(self, address: str, kind: str, request: Any, *, request_id: bytes = b"", wait_s: float = 0.0) -> Any:
-        """Returns the response to the request. After a write, waits a moment until the views of this process show it."""
+        """Returns the response to the request. After a write, waits briefly until this process's views reflect it."""
         fields = {"client_address": address, kind: request}
         if kind in agentless_pb2.GetVirtualNodeRequest.DESCRIPTOR.fields_by_name:
             return getattr(await self._call("GetVirtualNode", agentless_pb2.GetVirtualNodeRequest(**fields), wait_s=wait_s), kind)
@@ -43,7 +48,7 @@ class AgentlessClient(ServerClient):
         return await self._call("ReportReplica", request)
 
     async def forward(self, method: str, request: Any, timeout_s: float) -> Any:
-        """Sends a request that a follower has received to the leader."""
+        """Forwards a request that a follower has received to the leader."""
         return await self._call(method, copy.deepcopy(request), request_id=request.header.request_id, timeout_s=timeout_s)
 
     async def _shown(self, response: Any) -> Any:

@@ -1,4 +1,8 @@
-"""What the clients of the services share: the conversion of errors, and for the services of a catalog the header and the time limits."""
+"""The base class and helpers of the gRPC clients in this package: error conversion for all of them, and request headers, retries and
+timeouts for the catalog's services.
+
+The *hold time* is how long a request may wait for a leader (``performance.rpc_hold_timeout``).
+"""
 
 from __future__ import annotations
 
@@ -27,21 +31,21 @@ REQUEST_ID_BYTES: Final = 16
 T = TypeVar("T")
 
 Attempt = Callable[[aio.Channel, float], Awaitable[T]]
-"""Sends a request once. It takes the channel to a server, and what is left of the hold time."""
+"""A function that sends a request once. Its arguments are the channel to a server and the remaining hold time."""
 
 
 class Repeat(enum.Enum):
-    """Whether a request is sent again after a failure. One that is known to have changed nothing always is."""
+    """Whether a request is retried after a failure. A request that is known to have changed nothing is always retried."""
 
     FREELY = enum.auto()
     """A read, or a write that has the same effect if it is done twice."""
     WITH_ID = enum.auto()
-    """A write that the servers apply once, by its request ID. A client that repeats it would have it done twice. So the error says that the
-    outcome is unknown, if one of the attempts may have been applied."""
+    """A write that the servers deduplicate by its request ID. A retry by the application would get a new ID and be applied twice, so the
+    error says that the outcome is unknown if any attempt may have been applied."""
     NEVER = enum.auto()
-    """An attempt that may have been applied is the last one."""
+    """No retry after an attempt that may have been applied."""
     AT_EACH_SERVER = enum.auto()
-    """The request needs no leader, so it is not held: each server is asked once, until one answers."""
+    """The request needs no leader, so it does not wait for one: each server is tried once, until one responds."""
 
 
 class ServerChoice(ABC):
@@ -49,7 +53,7 @@ class ServerChoice(ABC):
 
     hold_s: float = HOLD_S
     batches: Batches | None = None
-    """With these, short calls of the same turn travel together."""
+    """If set, short calls made in the same iteration of the event loop are sent together on one stream."""
 
     @abstractmethod
     async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
@@ -57,11 +61,11 @@ class ServerChoice(ABC):
 
     @abstractmethod
     async def catch_up(self, index: int) -> None:
-        """Waits a moment until this process knows the write with that log index."""
+        """Waits briefly until this process's views include the write with this log index."""
 
 
 class OneServer(ServerChoice):
-    """Each call is sent once, to the server behind ``channel``."""
+    """Sends each call once, to the server behind ``channel``."""
 
     def __init__(self, channel: aio.Channel, batches: Batches | None = None) -> None:
         self.batches = batches
@@ -76,7 +80,7 @@ class OneServer(ServerChoice):
 
 class ServerClient:
     """Base of the clients of a catalog's services. With a channel in place of ``servers``, each call is sent once, to that server.
-    ``datacenter`` is the target of the requests; empty means the server's datacenter. The calls act for the token of the present task
+    ``datacenter`` is the target of the requests; empty means the server's datacenter. The calls act for the token of the current task
     (``rostra.common.rpc.caller``), and raise ``rostra.errors``."""
 
     stub: ClassVar[Any]
@@ -88,7 +92,8 @@ class ServerClient:
         self._last: tuple[aio.Channel, Any] | None = None
 
     def of(self, datacenter: str) -> Self:
-        """The client for another datacenter; for an empty name, this one. Its calls raise ``NoPath`` if that cannot be reached."""
+        """Returns a client for another datacenter, or this client if the name is empty. Its calls raise ``NoPath`` if that datacenter
+        cannot be reached."""
         return type(self)(self._servers, datacenter) if datacenter else self
 
     async def _call(
@@ -101,11 +106,13 @@ class ServerClient:
         timeout_s: float = 0.0,
         wait_s: float = 0.0,
     ) -> Any:
-        """Sets the header of the request, and returns the response. ``timeout_s`` limits each attempt, instead of the hold time. ``wait_s``
-        is the time for which the server may block in addition."""
+        """Calls a unary method, with the request header filled in, and returns the response.
+
+        ``timeout_s`` limits each attempt, instead of the hold time. ``wait_s`` is how much longer the server may block.
+        """
         if repeat in (Repeat.WITH_ID, Repeat.NEVER):
             request_id = request_id or secrets.token_bytes(REQUEST_ID_BYTES)
-        # A stream that breaks cannot tell which of its calls have arrived, so only those that may be repeated travel on it.
+        # If a batch stream breaks, it is unknown which of its calls arrived, so it carries only calls that may be retried.
         is_short = not wait_s and repeat in (Repeat.FREELY, Repeat.WITH_ID)
 
         async def attempt(channel: aio.Channel, hold_s: float) -> Any:
@@ -122,9 +129,12 @@ class ServerClient:
     async def _pages(
         self, method: str, request: Any, repeat: Repeat = Repeat.FREELY, *, timeout_s: float = 0.0, wait_s: float = 0.0
     ) -> AsyncIterator[Any]:
-        """``_call`` for a list: yields its pages. Only the first one blocks. A server of version 0.4 answers with the whole list, also
-        if it takes over at a later page: the caller must expect an entry twice. The first page gets the lowest index of all, so a
-        query that blocks with it misses no change if a later page came from a server that lags."""
+        """Calls a paged list method like ``_call``, and yields its pages. Only the request for the first page blocks.
+
+        A server of version 0.4 returns the whole list, even if it takes over at a later page, so the caller must expect duplicates. The
+        index of the first page is lowered to the lowest index of all pages, so that a blocking query with that index misses no change if a
+        later page came from a lagging server.
+        """
         request.paged = True
 
         def ask(after: str) -> Awaitable[Any]:
@@ -142,9 +152,11 @@ class ServerClient:
             yield page
 
     async def _stream(self, method: str, request: Any, *, is_often_short: bool = False) -> tuple[Any, AsyncGenerator[Any, None]]:
-        """``_call`` for a read that is answered with a stream. It is repeated if the server fails before the first message. Returns that
-        message, and the others: read them to the end, or close them. ``is_often_short``: the call travels in a batch, or within the
-        process runs in the task that reads."""
+        """Calls a server-streaming read like ``_call``, and retries it if the server fails before the first message.
+
+        Returns the first message and a generator of the others, which the caller must exhaust or close. With ``is_often_short``, the call
+        is sent in a batch or, within the process, runs in the task that reads it.
+        """
 
         async def attempt(channel: aio.Channel, hold_s: float) -> tuple[Any, AsyncGenerator[Any, None]]:
             request.header.CopyFrom(request_header(self._datacenter, hold_s))
@@ -166,7 +178,7 @@ class ServerClient:
         return None if batches is None else batches.stream_to(channel)
 
     def _method(self, channel: aio.Channel, name: str) -> Any:
-        """The last stub is kept, because making one takes longer than a call."""
+        """Returns the stub method for a channel. The last stub is cached, because creating one takes longer than a call."""
         if self._last is None or self._last[0] is not channel:
             self._last = (channel, self.stub(channel))
         return getattr(self._last[1], name)
@@ -178,7 +190,7 @@ class _Described(NamedTuple):
 
 
 class _Describing:
-    """In place of a channel. A stub that is made with it has a description in place of each method."""
+    """A fake channel. A stub that is built on it has the path and the decoder of each method instead of a callable."""
 
     def unary_unary(self, path: str, *, response_deserializer: Callable[[bytes], Any], **_: Any) -> _Described:
         return _Described(path, response_deserializer)
@@ -200,7 +212,7 @@ def _decoded(decode: Callable[[bytes], Any], response: bytes) -> Any:
 
 
 def request_header(datacenter: str, timeout_s: float, request_id: bytes = b"") -> common_pb2.RequestHeader:
-    """The header of a request that the server answers within ``timeout_s``."""
+    """Returns the header of a request to which the server must respond within ``timeout_s``."""
     return common_pb2.RequestHeader(datacenter=datacenter, request_id=request_id, timeout_ms=milliseconds(timeout_s))
 
 
@@ -213,7 +225,7 @@ async def answer_of(call: Awaitable[T]) -> T:
 
 
 async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any, None]:
-    """Yields the responses of a method that streams. Raises the server's error. Closing the generator ends the call."""
+    """Yields the responses of a method that streams. Raises the server's error. Closing the generator cancels the call."""
     call = None
     try:
         call = method(request)
@@ -239,7 +251,7 @@ async def _answers_here(responses: AsyncGenerator[Any, None]) -> AsyncGenerator[
 
 
 async def converted(convert: Callable[[Any], T], others: AsyncGenerator[Any, None], *first: Any) -> AsyncGenerator[T, None]:
-    """Yields the converted messages of a stream, beginning with those that were read already."""
+    """Yields the converted messages of a stream, starting with ``first``, the messages that were already read."""
     async with aclosing(others):
         for message in first:
             yield convert(message)

@@ -39,7 +39,7 @@ from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 T = TypeVar("T")
 
 QUICK_S: Final = 1.0
-"""The time limit of a question that is asked again soon anyway."""
+"""The timeout of a request that will soon be repeated anyway."""
 
 
 class ReadOptions(Struct, frozen=True):
@@ -68,7 +68,7 @@ DEFAULT: Final = ReadOptions()
 
 
 class CatalogClient(ServerClient):
-    """Nodes, services and checks, and what operators ask about the servers."""
+    """Reads and writes nodes, services and checks, and serves operators' requests about the servers."""
 
     stub = CatalogServiceStub
 
@@ -83,12 +83,12 @@ class CatalogClient(ServerClient):
         return int((await self._call("Deregister", request, Repeat.WITH_ID, request_id=request_id)).index)
 
     async def list_datacenters(self) -> Sequence[Datacenter]:
-        """The known datacenters, nearest first."""
+        """Returns the known datacenters, nearest first."""
         response = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(), Repeat.AT_EACH_SERVER, timeout_s=QUICK_S)
         return [Datacenter(each.name, tuple(each.servers), each.link_id, each.link_state) for each in response.known]
 
     async def list_inventory(self, options: ReadOptions = DEFAULT) -> Result[catalog_pb2.ListInventoryResponse]:
-        """A line for each service name. It stays a message, because it is only shown."""
+        """Returns one summary row for each service name. The result stays a protobuf message, because it is only displayed."""
         request = catalog_pb2.ListInventoryRequest(options=options_to_proto(options))
         pages = self._pages("ListInventory", request, wait_s=blocking_s(options))
         response = await anext(pages)
@@ -98,7 +98,7 @@ class CatalogClient(ServerClient):
         return result_from(response, response.meta)
 
     async def get_usage(self, options: ReadOptions = DEFAULT) -> Result[catalog_pb2.GetUsageResponse]:
-        """The numbers of nodes, services and instances."""
+        """Returns the numbers of nodes, services and instances."""
         response = await self._call("GetUsage", catalog_pb2.GetUsageRequest(options=options_to_proto(options)), wait_s=blocking_s(options))
         return result_from(response, response.meta)
 
@@ -108,7 +108,8 @@ class CatalogClient(ServerClient):
         return int((await self._call("UpdateCoordinate", request, Repeat.WITH_ID)).index)
 
     async def list_node_coordinates(self, timeout_s: float = 0.0, *, told_only: bool = False) -> Mapping[str, Coordinate]:
-        """The coordinates of the nodes of the datacenter, by node name. ``told_only``: only those set with ``update_coordinate``."""
+        """Returns the coordinates of the datacenter's nodes, by node name. With ``told_only``, returns only those that were set with
+        ``update_coordinate``."""
         request = catalog_pb2.ListNodeCoordinatesRequest(told_only=told_only)
         found: dict[str, Coordinate] = {}
         async for page in self._pages("ListNodeCoordinates", request, Repeat.AT_EACH_SERVER, timeout_s=timeout_s):
@@ -116,7 +117,7 @@ class CatalogClient(ServerClient):
         return found
 
     async def get_autopilot(self, timeout_s: float = 0.0) -> AutopilotState:
-        """The autopilot configuration and the health of the servers, from the leader."""
+        """Returns the autopilot configuration and the health of the servers, from the leader."""
         request = catalog_pb2.GetAutopilotRequest()
         return autopilot_state_from_proto(await self._call("GetAutopilot", request, timeout_s=timeout_s))
 
@@ -126,7 +127,7 @@ class CatalogClient(ServerClient):
         return int((await self._call("SetAutopilot", request, Repeat.WITH_ID)).index)
 
     async def get_servers(self, *, from_leader: bool = True) -> Configuration:
-        """The Raft configuration, from the leader or from the server that answers."""
+        """Returns the Raft configuration, from the leader or from the server that handles the request."""
         request = catalog_pb2.GetServersRequest(from_leader=from_leader)
         repeat = Repeat.FREELY if from_leader else Repeat.AT_EACH_SERVER
         return configuration_from_proto((await self._call("GetServers", request, repeat)).servers)
@@ -143,12 +144,13 @@ class CatalogClient(ServerClient):
         return str((await self._call("HandOverLeadership", request, Repeat.NEVER)).leader)
 
     async def authorize(self, operation: GossipOperation, member: str = "", *, request_id: bytes = b"", timeout_s: float = 0.0) -> None:
-        """Raises ``PermissionDenied`` if the token of the present task may not do the operation. ``member`` is the one that it is about."""
+        """Raises ``PermissionDenied`` unless the current task's token permits the gossip operation. ``member`` is the member that the
+        operation affects."""
         request = catalog_pb2.AuthorizeOperationRequest(operation=catalog_pb2.GossipOperation.ValueType(operation.value), member=member)
         await self._call("AuthorizeOperation", request, Repeat.AT_EACH_SERVER, request_id=request_id, timeout_s=timeout_s)
 
     async def mirror_key_change(self, action: KeyAction | None, key: bytes = b"", *, relay_factor: int = 0) -> KeyChange:
-        """Has a server repeat in the WAN pool what was done with the key in the LAN pool. Without ``action`` nothing happens. Raises
+        """Makes a server apply to the WAN pool the keyring change that was made in the LAN pool. Does nothing without ``action``. Raises
         ``Unsupported`` if the server is too old."""
         number = gossip_pb2.KeyAction.ValueType(action.value if action else 0)
         request = catalog_pb2.MirrorKeyChangeRequest(action=number, key_digest=sha256(key).digest(), relay_factor=relay_factor)
@@ -156,14 +158,15 @@ class CatalogClient(ServerClient):
         return KeyChange(done.members, done.responses, dict(done.errors))
 
     async def mirror_wan_key_change(self, action: KeyAction, key: bytes, *, relay_factor: int = 0) -> KeyChange:
-        """Has a server repeat in its LAN pool what was done with the key in the WAN pool. Raises ``Unsupported`` if it is too old."""
+        """Makes a server apply to its LAN pool the keyring change that was made in the WAN pool. Raises ``Unsupported`` if the server is
+        too old."""
         number = gossip_pb2.KeyAction.ValueType(action.value)
         request = catalog_pb2.MirrorWanKeyChangeRequest(action=number, key_digest=sha256(key).digest(), relay_factor=relay_factor)
         done = (await self._call("MirrorWanKeyChange", request, Repeat.AT_EACH_SERVER, wait_s=KEYS_TIMEOUT_S)).result
         return KeyChange(done.members, done.responses, dict(done.errors))
 
     async def describe_wan_pool(self) -> tuple[Sequence[str], Mapping[str, Coordinate]]:
-        """The datacenters in the WAN pool, and the coordinates of its members. Servers before version 0.7 send no coordinates."""
+        """Returns the datacenters in the WAN pool, and the coordinates of its members. Servers before version 0.7 send no coordinates."""
         response = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(wan_pool=True), Repeat.AT_EACH_SERVER)
         return tuple(response.datacenters), {each.name: coordinate_from_proto(each.coordinate) for each in response.coordinates}
 
@@ -174,7 +177,7 @@ class CatalogClient(ServerClient):
 
 
 def options_to_proto(options: ReadOptions) -> common_pb2.ReadOptions:
-    """The options as a message."""
+    """Returns the options as a message."""
     return common_pb2.ReadOptions(
         consistency=common_pb2.Consistency.ValueType(options.consistency.value),
         wait_index=options.wait_index,
@@ -184,12 +187,12 @@ def options_to_proto(options: ReadOptions) -> common_pb2.ReadOptions:
 
 
 def blocking_s(options: ReadOptions) -> float:
-    """The time for which the server may wait for a change."""
+    """Returns the time for which the server may wait for a change."""
     return (options.wait_s or 300.0) if options.wait_index else 0.0
 
 
 def result_from(value: T, meta: common_pb2.ReadMeta) -> Result[T]:
-    """A response with the freshness that the server said."""
+    """Wraps a value in a ``Result``, with the index and freshness that the server reported."""
     return Result(value, meta.index, meta.known_leader, meta.last_contact_ms, consistency_from_proto(meta.consistency), meta.may_hide)
 
 

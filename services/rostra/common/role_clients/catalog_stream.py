@@ -1,7 +1,8 @@
-"""Client of ``CatalogStreamService``: the Watch and Write streams. Takes and returns domain values.
+"""Client of ``CatalogStreamService``: the Watch and Write streams, over which the hub copies topics from a catalog and sends it writes.
+Takes and returns domain values.
 
-Each stream is an async context manager. It exchanges Hellos at the start, and cancels the call at the end. One task may send and another
-may receive. Methods raise ``rostra.errors``. After an error the stream cannot be used any more.
+Each stream is an async context manager. It exchanges ``Hello`` messages (the handshake) at the start, and cancels the call at the end. One
+task may send while another receives. Methods raise ``rostra.errors``. After an error the stream cannot be used any more.
 """
 
 from __future__ import annotations
@@ -72,7 +73,8 @@ class NumberedWrite(Struct, frozen=True):
 
 
 class WatchProgress(Struct, frozen=True):
-    """Once a Watch stream has received ``sent`` messages, its topics have everything up to ``index``, and its place is ``place``."""
+    """A progress report for a Watch stream: once the stream has received ``sent`` messages, its topics are complete up to ``index``, and
+    its log position is ``place``."""
 
     sent: int
     index: int
@@ -83,13 +85,17 @@ def prepare_write(command: Command, request_id: bytes) -> EncodedCommand:
     """Encodes a command, once for all attempts. Raises ``BadRequest`` if it is too large for a message."""
     encoded = encode_command(command, request_id)
     check_size(encoded)
-    # The level stays: the server encodes the command again, and an older one ignores the author.
+    # The command's level (the version that it requires) is unchanged: the server encodes the command again, and an older server ignores the
+    # author.
     return replace(encoded, data=encoded.data + encode_author(AGENT)) if IS_SYNC.get() else encoded
 
 
 class CatalogStreamClient:
-    """``role`` is the role of the caller, which must close the channel, and ``access`` its mode. The catalog forwards streams for
-    another ``datacenter``."""
+    """Opens Watch and Write streams on a channel, which the caller must close.
+
+    ``role`` and ``access`` are the caller's role and access control mode. With ``datacenter``, the catalog forwards the streams to that
+    datacenter.
+    """
 
     def __init__(
         self, channel: aio.Channel, identity: Identity, role: str, datacenter: str = "", access: AccessMode = AccessMode.UNKNOWN
@@ -100,9 +106,11 @@ class CatalogStreamClient:
         self._is_own_datacenter = not datacenter
 
     def watch(self, place: Place | None = None, *, receipts: bool = False, may_wait: bool = False) -> WatchStream:
-        """A Watch stream. Use it as an async context manager. ``place``: the last one of earlier streams, for the server to compare.
-        ``receipts``: the caller sends a ``Receipt`` for each part that asks for one. ``may_wait``: the server may put it into its line
-        of joining nodes."""
+        """Returns a Watch stream. Use it as an async context manager.
+
+        ``place`` is the last log position of earlier streams, which the server compares with its own log. With ``receipts``, the caller
+        promises to send a ``Receipt`` for each snapshot part that requests one. With ``may_wait``, a busy server may queue the stream.
+        """
         watch_id = secrets.randbits(63) | 1
         opening = catalog_stream_pb2.WatchRequest(
             hello=self._hello, watch_id=watch_id, batches=True, prompt_barriers=True, receipts=receipts, may_wait=may_wait
@@ -114,9 +122,12 @@ class CatalogStreamClient:
         return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_near else None)
 
     def write(self, watch_id: int = 0, on_progress: Callable[[WatchProgress], None] | None = None) -> WriteStream:
-        """A Write stream. Use it as an async context manager. ``watch_id`` names this process's Watch stream to the same catalog, which
-        then reports the index of each write on that stream too. It is not used for a catalog in this process. With
-        ``on_progress``, the catalog may save that report: the function gets it before ``receive`` returns the results."""
+        """Returns a Write stream. Use it as an async context manager.
+
+        ``watch_id`` names this process's Watch stream to the same catalog, which then reports the index of each write on that stream too.
+        It is not used for a catalog in this process. With ``on_progress``, the catalog may instead attach that report to the results; the
+        function is called with it before ``receive`` returns them.
+        """
         opening = catalog_stream_pb2.WriteRequest(hello=self._hello, watch_id=0 if self.is_near else watch_id)
         opening.takes_progress = on_progress is not None
         stream = WriteStream(self._stub.Write, opening)
@@ -125,11 +136,12 @@ class CatalogStreamClient:
 
 
 class _CatalogStream(BidiStream[Request, Response]):
-    """``access`` is the mode of the catalog. ``refusal`` is why it refuses all requests; empty if it serves."""
+    """Base of both streams. ``access`` is the catalog's access control mode. ``refusal`` is why the catalog refuses all requests, or empty
+    if it serves them."""
 
     limits_hello = False
     server = Identity("", "", "")
-    """The node of the catalog, by its Hello."""
+    """The catalog's node, as stated in its Hello."""
     access = AccessMode.UNKNOWN
     refusal = ""
 
@@ -143,12 +155,12 @@ class _CatalogStream(BidiStream[Request, Response]):
 
 
 class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream_pb2.WatchResponse]):
-    """Sends subscriptions and barriers, and receives their events.
+    """Sends subscriptions and read barriers, and receives their events.
 
-    For a catalog in this process, ``reach`` answers a barrier by a direct call. ``get_barrier`` is None for other catalogs.
+    For a catalog in this process, ``reach`` resolves a barrier by a direct call; for other catalogs, ``get_barrier`` is None.
 
-    ``relation`` is what the server says about the place in the opening. No event so far shows an entry after ``place``. ``batches``: the
-    server takes several requests in one message, and questions (``Subscribe.once``).
+    ``relation`` says how the server's log relates to the log position in the opening request. No event received so far reflects a log entry
+    after ``place``. ``batches`` is whether the server accepts several requests in one message, and one-shot reads (``Subscribe.once``).
     """
 
     def __init__(self, method: Any, opening: catalog_stream_pb2.WatchRequest, watch_id: int, get_barrier: Any) -> None:
@@ -156,7 +168,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self._get_barrier = get_barrier
         self.watch_id = watch_id
         self.is_forwarded = bool(opening.hello.datacenter)
-        """Whether the catalog passes it on to another datacenter."""
+        """Whether the catalog forwards the stream to another datacenter."""
         self._barriers = {
             each: catalog_stream_pb2.GetBarrierRequest(watch_id=watch_id, consistency=common_pb2.Consistency.ValueType(each.value))
             for each in Consistency
@@ -165,18 +177,19 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self._unread: deque[catalog_stream_pb2.WatchResponse] = deque()
         self.batches = False
         self.fresh_responses = False
-        """Whether a question can carry its consistency."""
+        """Whether a one-shot read can specify its consistency mode."""
         self.marks_merged_deltas = False
         self.finds_addresses = False
         """Whether the server has a topic for each address."""
         self.tells_changes = False
-        """Whether the server confirms kept responses, and tells when they change."""
+        """Whether the server confirms cached responses (``Keep``), and sends a notice when they change."""
         self.relation = Relation.SAME
         self.place = Place()
         self.watches_tokens = False
-        """Whether the server has messages for tokens. Otherwise each token is a topic."""
+        """Whether the server has dedicated messages for watching tokens. Otherwise each token is watched as a topic."""
         self.datacenters: Sequence[Datacenter] | None = None
-        """The last list of the server, which comes with Hello or a ``Contact``. None: it sends no lists."""
+        """The server's latest list of datacenters, which comes with its Hello or a heartbeat (``Contact``). None if it sends no such
+        list."""
 
     def _accept(self, message: Any) -> None:
         super()._accept(message)
@@ -201,8 +214,11 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         return self._get_barrier is not None
 
     def reach(self, consistency: Consistency) -> int:
-        """The index with which the catalog would answer a barrier. Returns 0 if the catalog must ask other servers first, or if the caller
-        has not yet received everything that the catalog sent: the caller must then send a barrier."""
+        """Returns the index with which an in-process catalog would respond to a barrier.
+
+        Returns 0 if the catalog is in another process, if it must contact other servers first, or if the caller has not yet received
+        everything that it sent. The caller must then send a barrier.
+        """
         if self._get_barrier is None:
             return 0
         found = self._get_barrier.at_once(self._barriers[consistency])
@@ -219,12 +235,12 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             await self.write(message)
 
     async def send_tokens(self, request: WatchTokens) -> None:
-        """``send`` for tokens."""
+        """Sends a request to watch tokens, in the form that the server supports."""
         for message in token_requests(request, as_topics=not self.watches_tokens):
             await self.write(message)
 
     async def receive(self) -> WatchEvent:
-        """The next event. Skips messages that this version does not know."""
+        """Returns the next event. Skips messages that this version does not know."""
         while True:
             message = self._unread.popleft() if self._unread else await self._read_whole()
             if message.HasField("batch"):
@@ -237,12 +253,12 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
                 self.place = Place(max(self.place.index, message.delta.index, message.snapshot.index, message.contact.applied_index))
             if isinstance(event, Contact):
                 self._take_datacenters(message)
-            self.received += 1  # only after decoding: before that, no view can have the content
+            self.received += 1  # count only after decoding: until then, no view can have the content
             if event is not None:
                 return event
 
     async def _read_whole(self) -> catalog_stream_pb2.WatchResponse:
-        """The next message. Joins the fragments of a large message."""
+        """Returns the next message, after joining the fragments of a large message."""
         message = await self.read()
         if not message.HasField("fragment"):
             return message
@@ -264,7 +280,8 @@ class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream
     on_progress: Callable[[WatchProgress], None] | None = None
 
     def refusal_of(self, write: EncodedCommand) -> Unsupported | None:
-        """The error for a write that must not be sent. A catalog of version 0.2, whose Hello has no mode, would end the stream for all."""
+        """Returns an error if the write is too large for this catalog, or else None. A catalog of version 0.2, whose Hello has no access
+        mode, would close the stream and so fail all other writes too."""
         if self.access is AccessMode.UNKNOWN and len(write.data) > SMALL_VALUE_BYTES and write.level >= LARGE_LEVEL:
             return Unsupported(f"a write of {len(write.data)} bytes needs servers of version 0.3 or later: the {self.peer} is older")
         return None
@@ -282,7 +299,7 @@ class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream
         await self.write(request)
 
     async def receive(self) -> list[WriteResult]:
-        """The next results, in any order."""
+        """Returns the next results, in any order."""
         message = await self.read()
         if self.on_progress is not None and (progress := message.results.progress).index:
             self.on_progress(WatchProgress(progress.sent, progress.index, Place(progress.place.index, progress.place.stamp)))

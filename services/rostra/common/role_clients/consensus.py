@@ -61,7 +61,10 @@ MAX_CHUNK_BYTES: Final = 256 * 1024
 
 
 class ConsensusClient:
-    """The caller must close the channel. Methods raise ``rostra.errors``. ``near_log`` is the log, if it is in this process."""
+    """Calls the consensus role over a channel, which the caller must close. Methods raise ``rostra.errors``.
+
+    ``near_log`` gives direct access to the log if it is in this process.
+    """
 
     def __init__(
         self,
@@ -78,27 +81,30 @@ class ConsensusClient:
         self._role = role
 
     def on_behalf_of(self, identity: Identity, role: str) -> ConsensusClient:
-        """A client on the same channel whose Hello names another role and node."""
+        """Returns a client on the same channel whose Hello names another role and node."""
         return ConsensusClient(self._channel, identity, role, near_log=self.near_log)
 
     def propose(self) -> ProposeStream:
-        """A stream of proposals. Use it as an async context manager."""
+        """Returns a stream for proposals. Use it as an async context manager."""
         return ProposeStream(self._stub.Propose, consensus_pb2.ProposeRequest(hello=self._hello()))
 
     def read_index(self) -> ReadIndexStream:
-        """A stream of read rounds. Use it as an async context manager."""
+        """Returns a stream for ReadIndex rounds. Use it as an async context manager."""
         return ReadIndexStream(self._stub.ReadIndex, consensus_pb2.ReadIndexRequest(hello=self._hello()))
 
     def read_index_at_once(self, consistency: Consistency) -> int:
         """Returns an index that is not lower than that of any write acknowledged before this call. Returns 0 if the server is in another
-        process, or must ask other servers first."""
+        process, or must contact other servers first."""
         return 0 if self.near_log is None else self.near_log.fresh_index(by_quorum=consistency is Consistency.CONSISTENT)
 
     def attach(
         self, *, cluster_id: str = "", applied_index: int = 0, applied_term: int = 0, primary: bool = False, command_level: int = 1
     ) -> AttachStream:
-        """The stream of a state machine. Use it as an async context manager. ``cluster_id``: the cluster of the state machine, if it has
-        one. ``applied_index`` and ``applied_term``: the last entry that it has applied."""
+        """Returns the stream that feeds a state machine. Use it as an async context manager.
+
+        ``cluster_id`` is the state machine's cluster, if it has one. ``applied_index`` and ``applied_term`` identify the last entry that it
+        has applied.
+        """
         place = consensus_pb2.AttachOpen(
             cluster_id=cluster_id,
             applied_index=applied_index,
@@ -123,7 +129,7 @@ class ConsensusClient:
                     yield _leadership(message.leadership)
 
     async def get_status(self, timeout_s: float = HOLD_S) -> ConsensusStatus:
-        """The status of the server."""
+        """Returns the status of the server."""
         response = await _call(self._stub.GetStatus, consensus_pb2.ConsensusServiceGetStatusRequest(), timeout_s)
         return ConsensusStatus(
             cluster_id=response.cluster_id,
@@ -135,7 +141,8 @@ class ConsensusClient:
         )
 
     async def get_configuration(self, timeout_s: float = HOLD_S, *, from_leader: bool = False) -> Configuration:
-        """The members, with their progress if the server leads. ``from_leader``: asks the leader. Raises ``NoLeader``."""
+        """Returns the Raft members, with their replication progress if the server is the leader. With ``from_leader``, the server queries
+        the leader. Raises ``NoLeader``."""
         request = consensus_pb2.GetConfigurationRequest(from_leader=from_leader)
         return configuration_from_proto(await _call(self._stub.GetConfiguration, request, timeout_s))
 
@@ -197,23 +204,23 @@ class ProposeStream(BidiStream[consensus_pb2.ProposeRequest, consensus_pb2.Propo
         await self.write(consensus_pb2.ProposeRequest(batch=consensus_pb2.ProposalBatch(proposals=messages)))
 
     async def receive(self) -> list[ProposalResult]:
-        """The next results."""
+        """Returns the next results."""
         message = await self.read()
         return [ProposalResult(one.sequence, one.index, one.term, _error(one)) for one in message.results.results]
 
 
 class ReadIndexStream(BidiStream[consensus_pb2.ReadIndexRequest, consensus_pb2.ReadIndexResponse]):
-    """Sends read rounds, and receives their indexes."""
+    """Sends ReadIndex rounds, and receives the index that each read must wait for."""
 
     process_id = ""
-    """The consensus process that responds, if it publishes a hint."""
+    """The ID of the consensus process that responds. Empty unless that process publishes a hint in shared memory."""
 
     def _accept(self, message: consensus_pb2.ReadIndexResponse) -> None:
         super()._accept(message)
         self.process_id = message.hello.process_id
 
     async def send(self, number: int, consistency: Consistency, timeout_s: float) -> None:
-        """Starts a round. Its index is valid for every read that began before this call."""
+        """Starts a round. Its index is valid for every read that started before this call."""
         mode = common_pb2.Consistency.ValueType(consistency.value)
         asked = consensus_pb2.ReadRound(round=number, consistency=mode, timeout_ms=milliseconds(timeout_s))
         await self.write(consensus_pb2.ReadIndexRequest(round=asked))
@@ -234,14 +241,15 @@ class AttachStream(BidiStream[consensus_pb2.AttachRequest, consensus_pb2.AttachR
     async def send_pulse(
         self, index: int, *, lacks_gossip: bool, advised_snapshot_index: int, unreached_servers: Iterable[str] = ()
     ) -> None:
-        """As ``report_applied``, and shows that this process runs. After the first call, the server expects one each second."""
+        """Reports the applied index like ``report_applied``, and signals that this process is alive. After the first call, the server
+        expects one every second."""
         pulse = consensus_pb2.Pulse(
             lacks_gossip=lacks_gossip, advised_snapshot_index=advised_snapshot_index, unreached_servers=unreached_servers
         )
         await self.write(consensus_pb2.AttachRequest(applied_index=index, pulse=pulse))
 
     async def send_snapshot_start(self, start: SnapshotStart) -> None:
-        """Begins to send a snapshot."""
+        """Starts sending a snapshot."""
         header = raft_pb2.SnapshotHeader(
             format_version=1,
             cluster_id=start.cluster_id,
@@ -257,7 +265,7 @@ class AttachStream(BidiStream[consensus_pb2.AttachRequest, consensus_pb2.AttachR
         await self.write(consensus_pb2.AttachRequest(snapshot=consensus_pb2.SnapshotPart(chunk=chunk)))
 
     async def receive(self) -> AttachEvent:
-        """The next event. Skips messages that this version does not know."""
+        """Returns the next event. Skips messages that this version does not know."""
         while True:
             message = await self.read()
             match message.WhichOneof("content"):

@@ -1,5 +1,5 @@
-"""Client of ``ConsoleService``: what is wrong, since when, and what changed. Takes and returns the messages of the contract, because the
-responses are only shown."""
+"""Client of ``ConsoleService``, which gives the web console the current problems, their start times and recent changes. Takes and returns
+protobuf messages, because the responses are only displayed."""
 
 from __future__ import annotations
 
@@ -16,59 +16,59 @@ Response = TypeVar("Response", bound=Message)
 
 
 class ConsoleClient(ServerClient):
-    """The client sets ``header`` and ``read`` of the requests."""
+    """Reads the console's data. The client fills in the ``header`` and ``read`` fields of each request."""
 
     stub = ConsoleServiceStub
 
     async def get_overview(self, options: ReadOptions = DEFAULT) -> console_pb2.GetOverviewResponse:
-        """What is wrong now, the worst first, and the latest changes."""
+        """Returns the current problems, worst first, and the latest changes."""
         return await self._ask("GetOverview", console_pb2.GetOverviewRequest(), options, console_pb2.GetOverviewResponse)
 
     async def list_service_health(
         self, request: console_pb2.ListServiceHealthRequest, options: ReadOptions = DEFAULT
     ) -> console_pb2.ListServiceHealthResponse:
-        """The services with the number of their instances in each state."""
+        """Returns the services with the number of their instances in each state."""
         return await self._ask("ListServiceHealth", request, options, console_pb2.ListServiceHealthResponse)
 
     async def list_node_health(
         self, request: console_pb2.ListNodeHealthRequest, options: ReadOptions = DEFAULT
     ) -> console_pb2.ListNodeHealthResponse:
-        """The nodes with their state."""
+        """Returns the nodes with their state."""
         return await self._ask("ListNodeHealth", request, options, console_pb2.ListNodeHealthResponse)
 
     async def list_instances(
         self, request: console_pb2.ListInstancesRequest, options: ReadOptions = DEFAULT
     ) -> console_pb2.ListInstancesResponse:
-        """The instances of a service or of a node, with their checks."""
+        """Returns the instances of a service or of a node, with their checks."""
         return await self._ask("ListInstances", request, options, console_pb2.ListInstancesResponse)
 
     async def list_changes(
         self, request: console_pb2.ListChangesRequest, options: ReadOptions = DEFAULT
     ) -> console_pb2.ListChangesResponse:
-        """The latest changes, the newest first."""
+        """Returns the latest changes, the newest first."""
         return await self._ask("ListChanges", request, options, console_pb2.ListChangesResponse)
 
     async def get_service_history(
         self, request: console_pb2.GetServiceHistoryRequest, options: ReadOptions = DEFAULT
     ) -> console_pb2.GetServiceHistoryResponse:
-        """How many instances of a service were in each state over time."""
+        """Returns how many instances of a service were in each state over time."""
         return await self._ask("GetServiceHistory", request, options, console_pb2.GetServiceHistoryResponse)
 
     async def get_node_impact(self, node: str, options: ReadOptions = DEFAULT) -> console_pb2.GetNodeImpactResponse:
-        """Which services would have how many usable instances left without the node."""
+        """Returns how many usable instances each affected service would have left without the node."""
         request = console_pb2.GetNodeImpactRequest(node=node)
         return await self._ask("GetNodeImpact", request, options, console_pb2.GetNodeImpactResponse)
 
     async def count_unrun_checks(self, options: ReadOptions = DEFAULT) -> console_pb2.CountUnrunChecksResponse:
-        """The number of checks that nobody runs, and the first of them."""
+        """Returns the number of checks that no agent runs, and the first of those checks."""
         return await self._ask("CountUnrunChecks", console_pb2.CountUnrunChecksRequest(), options, console_pb2.CountUnrunChecksResponse)
 
     async def list_locks(self, request: console_pb2.ListLocksRequest, options: ReadOptions = DEFAULT) -> console_pb2.ListLocksResponse:
-        """The locked keys with the sessions that hold them."""
+        """Returns the locked keys with the sessions that hold them."""
         return await self._ask("ListLocks", request, options, console_pb2.ListLocksResponse)
 
     async def find(self, query: str, limit: int = 0, options: ReadOptions = DEFAULT) -> console_pb2.FindResponse:
-        """The best matches for a text among services, nodes, addresses, tags and keys."""
+        """Returns the best matches for a text among services, nodes, addresses, tags and keys."""
         request = console_pb2.FindRequest(query=query, limit=limit)
         return await self._ask("Find", request, options, console_pb2.FindResponse)
 

@@ -1,4 +1,4 @@
-"""Client of ``DnsService``: queries in DNS wire format, and why answers leave out an instance."""
+"""Client of ``DnsService``: sends queries in DNS wire format, and explains why answers omit an instance."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ class DnsClient:
         self._stub = dns_pb2_grpc.DnsServiceStub(channel)
 
     async def query(self, message: bytes, *, over_udp: bool = False, timeout_s: float = DEFAULT_TIMEOUT_S) -> bytes:
-        """The answer to a DNS message, both in wire format. ``over_udp``: the answer is truncated to the size for UDP. Raises
-        ``BadRequest`` if the bytes are not a DNS query."""
+        """Returns the response to a DNS message, both in wire format. With ``over_udp``, the response is truncated to the size for UDP.
+        Raises ``BadRequest`` if the bytes are not a DNS query."""
         transport = dns_pb2.DNS_TRANSPORT_UDP if over_udp else dns_pb2.DNS_TRANSPORT_TCP
         return (await self._query(dns_pb2.QueryRequest(message=message, transport=transport), timeout_s)).message
 
     async def query_for(self, message: bytes, client: str, *, timeout_s: float = DEFAULT_TIMEOUT_S) -> DnsAnswer:
-        """The answer to a DNS message from ``client``, an address. It is not truncated."""
+        """Returns the untruncated response to a DNS message that came from the address ``client``."""
         request = dns_pb2.QueryRequest(message=message, transport=dns_pb2.DNS_TRANSPORT_TCP, client=client)
         response = await self._query(request, timeout_s)
         return DnsAnswer(response.message, response.ttl_s)
@@ -41,8 +41,11 @@ class DnsClient:
     async def explain(
         self, service: str, instances: Iterable[tuple[str, str]] = (), *, datacenter: str = "", timeout_s: float = DEFAULT_TIMEOUT_S
     ) -> dns_pb2.ExplainResponse:
-        """Whether DNS answers contain the instances with these node names and service IDs, and if not, why; without any, all instances of
-        the service. What the token of the present task may not read is missing."""
+        """Reports whether DNS answers contain each instance, and if not, why.
+
+        ``instances`` are pairs of node name and service ID; if there are none, all instances of the service are explained. Anything that
+        the current task's token may not read is omitted.
+        """
         names = [dns_pb2.InstanceName(node=node, id=service_id) for node, service_id in instances]
         request = dns_pb2.ExplainRequest(header=request_header(datacenter, timeout_s), service=service, instances=names)
         return await answer_of(self._stub.Explain(request, timeout=timeout_s))

@@ -14,14 +14,16 @@ from rostra.v1.event_pb2_grpc import EventServiceStub
 
 
 class EventClient:
-    """``CatalogClient.fire_event`` sends events."""
+    """Watches user events. To send one, use ``CatalogClient.fire_event``."""
 
     def __init__(self, channel: aio.Channel) -> None:
         self._stub = EventServiceStub(channel)
 
     def watch_events(self, name: str = "", after_id: str = "") -> AsyncGenerator[Sequence[Event], None]:
-        """Yields the remembered events with this name (empty: any), oldest first, which may be none. Then yields new ones as they arrive.
-        ``after_id`` resumes an earlier watch after the event with this ID, if the agent remembers it. Close the generator, because it holds
-        a stream."""
+        """Yields first the events that the agent remembers, oldest first and possibly none, and then new events as they arrive.
+
+        ``name``, if set, selects the events with that name. ``after_id`` resumes an earlier watch after the event with this ID, if the
+        agent remembers it. Close the generator, because it holds a stream.
+        """
         messages = messages_of(self._stub.WatchEvents, event_pb2.WatchEventsRequest(name=name, after_id=after_id))
         return converted(lambda message: [event_from_proto(event) for event in message.events], messages)

@@ -40,8 +40,10 @@ class KeyAction(enum.Enum):
 
 
 class PoolStatus(Struct, frozen=True):
-    """The status of a pool on the asked node. ``settled``: its member list is complete. ``has_private_keys``: the log has
-    the keys of both pools."""
+    """The status of one gossip pool on the queried node.
+
+    ``settled`` is whether its member list is complete. ``has_private_keys`` is whether the replicated log stores the keys of both pools.
+    """
 
     port: int
     settled: bool
@@ -57,34 +59,36 @@ class GossipStatus(Struct, frozen=True):
     build: str
     pools: Mapping[str, PoolStatus]
     pinned_cluster: str = ""
+    """The start of the ID of the only cluster that this server accepts, or empty if it accepts any."""
     stays_out: bool = False
-    """The node has not joined the LAN pool since ``rostra leave``."""
+    """Whether the node has not joined the LAN pool since ``rostra leave``."""
     joined_cluster: str = ""
+    """The start of the ID of the cluster that the node has joined, or empty if that is unknown."""
 
 
 class Members(Struct, frozen=True):
-    """The member list, in order of name. ``settled``: it is complete."""
+    """The member list, sorted by name. ``settled`` is whether the list is complete."""
 
     members: Sequence[Member]
     settled: bool
 
 
 class Settled(Struct, frozen=True):
-    """The member list is complete from now on."""
+    """The event that the member list is complete from now on."""
 
 
 MemberEvent: TypeAlias = Members | MemberChange | Settled
 
 
 class JoinOutcome(Struct, frozen=True):
-    """The number of addresses that answered, and the reason of each failure by address."""
+    """The result of a join: the number of addresses that responded, and the reason for each failure by address."""
 
     joined: int
     failures: Mapping[str, str]
 
 
 class UserEvent(Struct, frozen=True):
-    """A user event. ``lost``: the number of events before it that were dropped because the reader was too slow."""
+    """A user event. ``lost`` is the number of events before it that were dropped because the reader was too slow."""
 
     name: str
     payload: bytes
@@ -94,7 +98,8 @@ class UserEvent(Struct, frozen=True):
 
 
 class KeyList(Struct, frozen=True):
-    """The number of members that have each key (base64), and that use it as their primary key. ``errors``: by failed member."""
+    """The result of listing the gossip keys: how many members have each key (base64), and how many use it as their primary key. ``errors``
+    maps each failed member to its error."""
 
     keys: Mapping[str, int]
     primary_keys: Mapping[str, int]
@@ -103,7 +108,8 @@ class KeyList(Struct, frozen=True):
 
 
 class KeyChange(Struct, frozen=True):
-    """The number of members that were asked and that answered. ``errors``: the error of each failed member."""
+    """The result of a key change: how many members were contacted, and how many responded. ``errors`` maps each failed member to its
+    error."""
 
     members: int
     responses: int
@@ -130,9 +136,9 @@ _CHANGES: Final = {
 
 
 class GossipClient:
-    """``role`` is the role of the caller, which must close the channel. Methods raise ``rostra.errors``.
+    """Calls the gossip role over a channel, which the caller must close. Methods raise ``rostra.errors``.
 
-    ``identity`` is None if the caller does not know yet to which node it belongs.
+    ``role`` is the caller's role. ``identity`` is None if the caller does not know yet which node it belongs to.
     """
 
     def __init__(self, channel: aio.Channel, identity: Identity | None = None, role: str = "client") -> None:
@@ -140,11 +146,11 @@ class GossipClient:
         self._hello = make_hello(identity or Identity("", "", ""), role)
 
     async def check_answers(self, timeout_s: float) -> None:
-        """Raises unless gossip answers in time. The cost does not grow with its members."""
+        """Raises an error unless the gossip role responds in time. The cost does not grow with the number of members."""
         await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=True), timeout=timeout_s))
 
     async def get_status(self, timeout_s: float = HOLD_S, *, without_pools: bool = False) -> GossipStatus:
-        """The identity of the node, and the status of its pools."""
+        """Returns the identity of the node, and the status of its pools."""
         response = await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=without_pools), timeout=timeout_s))
         identity = Identity(
             name=response.node.name,
@@ -164,7 +170,7 @@ class GossipClient:
     async def list_members(
         self, pool: str = LAN, status: MemberStatus | None = None, timeout_s: float | None = None, *, name: str = ""
     ) -> tuple[Sequence[Member], bool]:
-        """The members in order of name, and whether the list is complete. With ``name``, the others may be left out."""
+        """Returns the members sorted by name, and whether the list is complete. With ``name``, other members may be omitted."""
         wanted = _STATUS_NUMBERS[status] if status is not None else gossip_pb2.MEMBER_STATUS_UNSPECIFIED
         members: list[Member] = []
         settled = False
@@ -197,11 +203,11 @@ class GossipClient:
                     yield event
 
     async def join(self, addresses: Sequence[str], pool: str = LAN, timeout_s: float = JOIN_TIMEOUT_S) -> int:
-        """Joins the pools of the addresses that answer, and returns their number. Raises an error if none answers."""
+        """Joins the pool through the addresses that respond, and returns their number. Raises an error if none responds."""
         return (await self.join_each(addresses, pool, timeout_s)).joined
 
     async def join_each(self, addresses: Sequence[str], pool: str = LAN, timeout_s: float = JOIN_TIMEOUT_S) -> JoinOutcome:
-        """As ``join``, but also returns the reason of each failure."""
+        """Joins like ``join``, but also returns the reason for each failure."""
         request = gossip_pb2.JoinRequest(pool=_pool(pool), addresses=addresses)
         response = await answer_of(self._stub.Join(request, timeout=timeout_s))
         return JoinOutcome(response.joined, {failure.address: failure.reason for failure in response.failures})
@@ -209,8 +215,11 @@ class GossipClient:
     async def leave(
         self, pool: str | None = None, timeout_s: float = LEAVE_TIMEOUT_S, *, stays_out: bool = False, keeps_cluster: bool = False
     ) -> None:
-        """Leaves the pool (None: both pools). Gossip then stops. With ``stays_out``, no later start returns to the pool automatically.
-        Without ``keeps_cluster``, a server forgets its pinned cluster."""
+        """Leaves the pool, or both pools if it is None. Gossip then stops.
+
+        With ``stays_out``, the node does not rejoin automatically at a later start. Without ``keeps_cluster``, a server forgets the cluster
+        that it is pinned to.
+        """
         request = gossip_pb2.LeaveRequest(pool=_pool(pool), stays_out=stays_out, keeps_cluster=keeps_cluster)
         await answer_of(self._stub.Leave(request, timeout=timeout_s))
 
@@ -220,7 +229,8 @@ class GossipClient:
         await answer_of(self._stub.ForceLeave(request, timeout=timeout_s))
 
     async def report_missing(self, sought: Sequence[Member], failed: Sequence[Member], timeout_s: float = HOLD_S) -> None:
-        """Has gossip look for the members in ``sought``, and list those in ``failed`` as failed. At most ``MAX_MISSING`` of each."""
+        """Makes gossip ping and join the members in ``sought``, and list those in ``failed`` as failed. Each list has at most
+        ``MAX_MISSING`` members."""
         request = gossip_pb2.ReportMissingRequest(sought=map(_missing_to_proto, sought), failed=map(_missing_to_proto, failed))
         await answer_of(self._stub.ReportMissing(request, timeout=timeout_s))
 
@@ -265,7 +275,7 @@ class GossipClient:
         only: Sequence[str] = (),
         timeout_s: float = KEYS_TIMEOUT_S,
     ) -> KeyList:
-        """The gossip keys, and how many members have each of them. ``only``: as in ``change_key``."""
+        """Returns the gossip keys, and how many members have each of them. ``only`` works as in ``change_key``."""
         request = gossip_pb2.ListKeysRequest(pool=_pool(pool), relay_factor=relay_factor, local_only=local_only, only=only)
         response = await answer_of(self._stub.ListKeys(request, timeout=timeout_s))
         return KeyList(dict(response.keys), dict(response.primary_keys), response.members, dict(response.errors))
@@ -281,7 +291,7 @@ class GossipClient:
         timeout_s: float = KEYS_TIMEOUT_S,
     ) -> KeyChange:
         """Installs a key on every member, makes it the primary key, or removes it. If ``only`` is not empty, these members get one
-        datagram each, and no other member sees the key. Repeat the call for those that did not answer."""
+        datagram each, and no other member sees the key. Repeat the call for those that did not respond."""
         number = gossip_pb2.KeyAction.ValueType(action.value)
         request = gossip_pb2.ChangeKeyRequest(action=number, key=key, pool=_pool(pool), relay_factor=relay_factor, only=only)
         response = await answer_of(self._stub.ChangeKey(request, timeout=timeout_s))
@@ -292,12 +302,12 @@ class GossipClient:
         await answer_of(self._stub.SetKeys(gossip_pb2.SetKeysRequest(keys=keys), timeout=timeout_s))
 
     async def stats(self, timeout_s: float = 1.0) -> Mapping[str, Mapping[str, str]]:
-        """The statistics of the pools, as groups for ``rostra info``."""
+        """Returns the statistics of the pools, as groups for ``rostra info``."""
         status = await self.get_status(timeout_s)
         return {f"serf_{name}": pool.stats for name, pool in status.pools.items()}
 
     async def list_coordinates(self, pool: str = LAN, timeout_s: float = HOLD_S, *, name: str = "") -> Mapping[str, Coordinate]:
-        """The network coordinates, by member name. With ``name``, the others may be left out."""
+        """Returns the network coordinates, by member name. With ``name``, other members may be omitted."""
         found: dict[str, Coordinate] = {}
 
         def ask(after: str) -> Awaitable[gossip_pb2.ListCoordinatesResponse]:
@@ -310,7 +320,7 @@ class GossipClient:
 
 
 def member_from_proto(message: gossip_pb2.Member) -> Member:
-    """Converts a member. An unknown status becomes ``FAILED``, since this version cannot tell whether the member is reachable."""
+    """Converts a member. An unknown status becomes ``FAILED``, since this version cannot determine whether the member is reachable."""
     versions = message.versions if len(message.versions) == 6 else bytes((1, 5, 2, 2, 5, 4))
     return Member(
         name=message.name,

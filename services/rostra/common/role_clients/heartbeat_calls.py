@@ -1,4 +1,8 @@
-"""Orders, groups and limits the heartbeats that a replica sends as single calls. Each call runs in the task of a request."""
+"""Sends TTL heartbeats from a replica (a stateless gateway that is not part of a node) to the leader as individual calls.
+
+``heartbeat_outbox`` uses this for heartbeats that cannot be sent in its periodic report. The calls are ordered per check, batched and
+limited in number. Each call runs in the task of an application's request.
+"""
 
 from __future__ import annotations
 
@@ -15,18 +19,19 @@ from rostra.v1.agentless_pb2 import SendHeartbeatRequest, SendHeartbeatResponse
 GATHER_S: Final = 0.02
 """Calls that follow another within this time share a message, because a message costs more CPU time than a heartbeat."""
 MAX_SINGLE_CALLS: Final = 128
-"""More would overflow the batch stream into direct calls, which cost so much CPU time that the backlog never clears."""
+"""The most concurrent calls. More would overflow the batch stream into direct calls, which cost so much CPU time that the backlog never
+clears."""
 
 
 class _Waiter(Struct, eq=False):
     request: SendHeartbeatRequest
     limit: asyncio.Timeout
-    """Runs until a call starts for this request."""
+    """The request's timeout. It is disabled once a call starts for this request."""
     result: SendHeartbeatResponse | RostraError | None = None
 
 
 class _Pending(Struct):
-    """The unanswered requests of one check."""
+    """The requests of one check that still wait for a response."""
 
     order: asyncio.Lock
     waiters: dict[_Waiter, None] = {}
@@ -34,7 +39,8 @@ class _Pending(Struct):
 
 
 class HeartbeatCalls:
-    """A check has one call at a time, because a client may send its next heartbeat without waiting for the response."""
+    """Sends at most one call at a time for each check, to keep its heartbeats in order: a client may send the next one without waiting for
+    the response."""
 
     def __init__(self, client: AgentlessClient) -> None:
         self._client = client
@@ -43,7 +49,7 @@ class HeartbeatCalls:
         self._gathered: asyncio.Event | None = None
 
     def may_change(self, check: Hashable, status: int) -> bool:
-        """Whether a pending call could give the check another status than this one."""
+        """Whether a pending call could give the check a status other than ``status``."""
         pending = self._pending.get(check)
         return pending is not None and any(each.request.update_ttl.status != status for each in pending.waiters)
 
@@ -66,7 +72,7 @@ class HeartbeatCalls:
         return result
 
     async def _send_newest(self, pending: _Pending) -> SendHeartbeatResponse | RostraError:
-        """Makes one call for all waiters of the check."""
+        """Sends the check's newest heartbeat, and gives the result to all of its waiters."""
         await self._gather()
         async with self._slots:
             waiters = [each for each in pending.waiters if not each.limit.expired()]
@@ -82,9 +88,10 @@ class HeartbeatCalls:
         return result
 
     async def _gather(self) -> None:
+        """Waits until the current batch window closes. If none is open, opens one and returns in the next iteration of the event loop."""
         if self._gathered is None or self._gathered.is_set():
             self._gathered = asyncio.Event()
             asyncio.get_running_loop().call_later(GATHER_S, self._gathered.set)
-            await asyncio.sleep(0)  # for the other requests that the same report has woken
+            await asyncio.sleep(0)  # lets the other requests that the same report has woken join this batch
         else:
             await self._gathered.wait()

@@ -1,4 +1,5 @@
-"""A channel whose calls wait for a role in another process while that is replaced (docs/design/processes.md#replacing-a-process)."""
+"""A gRPC channel to a role in another process that holds and retries calls while that process is being replaced
+(docs/design/processes.md#replacing-a-process)."""
 
 from __future__ import annotations
 
@@ -17,23 +18,26 @@ from rostra.errors import UnknownOutcome
 
 RETRY_S: Final = 0.05
 READS: Final = ("Get", "List", "WaitFor", "Explain", "Find")
-"""The names of the methods that change nothing begin with one of these."""
+"""The name prefixes of the methods that change nothing."""
 
 T = TypeVar("T")
 
 
 class StandIn(NamedTuple):
-    """Serves the calls of an optional role while ``is_needed`` returns true."""
+    """A substitute that serves the calls of an optional role while ``is_needed`` returns True."""
 
     channel: aio.Channel
     for_bytes: aio.Channel
-    """For forwarded calls, which have no serializers."""
+    """The channel for forwarded calls, whose messages are raw bytes."""
     is_needed: Callable[[], Awaitable[bool]]
 
 
 class HeldChannel:
-    """The part of ``aio.Channel`` that stubs use. A call that the role has not begun is sent again, and so is a read that was lost. A write
-    that was lost ends with ``UNKNOWN``. When the role has been away for ``hold_s``, calls fail at once."""
+    """Wraps a channel, and retries calls while the role is unavailable. Implements only the part of ``aio.Channel`` that stubs use.
+
+    A call that the role has not started is retried, and so is a read whose connection was lost. A write whose connection was lost fails
+    with ``UNKNOWN``. Once the role has been unavailable for ``hold_s``, calls fail immediately.
+    """
 
     def __init__(self, channel: aio.Channel, role: str, hold_s: float, stand_in: StandIn | None = None) -> None:
         self._stand_in = stand_in
@@ -47,14 +51,15 @@ class HeldChannel:
         is_read = path.rpartition("/")[2].startswith(READS)
 
         async def call(request: Any, *, timeout: float = HOLD_S, **options: Any) -> Any:
-            """A caller with a short time limit wants a quick answer, so it waits no longer than that."""
+            """Makes the call. A caller with a short timeout wants a quick response, so the call is held no longer than that."""
             attempt = partial(await choose(), request, timeout=timeout, **options)
             return await self._hold(attempt, is_read=is_read, at_most_s=timeout if timeout < HOLD_S else math.inf)
 
         return call
 
     def unary_stream(self, path: str, **options: Any) -> Any:
-        """A stream waits until it has its first message. If it is lost later, its caller must open it again."""
+        """Returns a streaming method that is held until its first message arrives. If the stream is lost later, the caller must reopen
+        it."""
         choose = self._chooser(lambda channel: channel.unary_stream(path, **options), is_forwarded=not options)
         hold = partial(self._hold, is_read=not path.endswith("Transaction"))
 
@@ -67,7 +72,7 @@ class HeldChannel:
         return self._channel.stream_stream(path, **options)
 
     def _chooser(self, method_of: Callable[[aio.Channel], Any], *, is_forwarded: bool) -> Callable[[], Awaitable[Any]]:
-        """Returns a function that selects the method for one call: that of the role, or that of its stand-in."""
+        """Returns a function that selects the method for one call: the role's or the fallback's."""
         method, stand_in = method_of(self._channel), self._stand_in
 
         async def choose() -> Any:
@@ -98,7 +103,10 @@ class HeldChannel:
             await asyncio.sleep(RETRY_S)
 
     def _may_wait(self, now: float) -> bool:
-        """Notes that the role is away. If nobody has asked for a hold time, it may have been back in between."""
+        """Records that the role is unavailable, and returns whether the call may keep waiting.
+
+        If no call has failed for a whole hold time, the role may have been back in between, so a new wait starts.
+        """
         if now - self._missed_at > self._hold_s:
             self._away_since = now
         self._missed_at = now
@@ -109,12 +117,12 @@ class HeldChannel:
 
 
 def _is_lost(error: aio.AioRpcError) -> bool:
-    """Whether the connection ended during the call. The role's own errors have a detail."""
+    """Whether the connection was lost during the call. The role's own errors have a detail."""
     return error.code() is grpc.StatusCode.UNAVAILABLE and all(key != DETAIL_KEY for key, _ in error.trailing_metadata() or ())
 
 
 class _Stream:
-    """A call that begins when its responses are read."""
+    """A streaming call that starts when its responses are first read."""
 
     def __init__(self, begin: Callable[[], Awaitable[Any]], hold: Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]) -> None:
         self._begin = begin

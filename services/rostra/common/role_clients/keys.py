@@ -1,4 +1,4 @@
-"""Client of ``KeyValueService``. Takes and returns domain values."""
+"""Client of ``KeyValueService``: keys, their history, and transactions. Takes and returns domain values."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from rostra.v1 import common_pb2, keys_pb2
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 
 FEW: Final = 4
-"""So many keys of the largest size fit into the response of a single call, which costs less than a stream."""
+"""This many keys of the largest size fit into the response of a unary call, which costs less than a stream."""
 
 
 class Outcome(Struct, frozen=True):
-    """Whether a write was applied, at which log index, and else why not."""
+    """The result of a write: whether it was applied, its log index, and the reason if it was not applied."""
 
     applied: bool
     index: int
@@ -36,29 +36,33 @@ class Outcome(Struct, frozen=True):
 
 
 class KeyValueClient(ServerClient):
-    """Keys and transactions."""
+    """Reads and writes keys, and runs transactions."""
 
     stub = KeyValueServiceStub
 
     def __init__(
         self, servers: ServerChoice | aio.Channel, datacenter: str = "", near: NearReads | None = None, near_lists: NearLists | None = None
     ) -> None:
-        """``near`` and ``near_lists`` are the catalog behind ``servers``, if it is in this process."""
+        """``near`` and ``near_lists`` give direct access to the catalog behind ``servers``, if it is in this process."""
         super().__init__(servers, datacenter)
         self._near = near
         self._near_lists = near_lists
 
     async def get(self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT) -> keys_pb2.GetKeysResponse:
-        """The message with at most 1024 keys. It may have fewer results than there are ``keys``: ask again for the rest."""
+        """Reads at most 1024 keys, and returns the protobuf response. It may have fewer results than there are ``keys``; the caller must
+        then request the rest."""
         response: keys_pb2.GetKeysResponse = await self._call(
             "GetKeys", keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys)
         )
         return response
 
     async def find(self, wanted: Sequence[bytes | KeyPrefix], consistency: Consistency, tokens: Sequence[str] = ()) -> FoundKeys:
-        """``get`` as domain values. Raises ``PermissionDenied`` if the token lost a right that it had when the request was checked. With
-        ``tokens``, each key is read for its own token, and none is refused: it is None instead. Prefixes need tokens, and follow the
-        keys."""
+        """Reads keys like ``get``, and returns domain values. Raises ``PermissionDenied`` if the token has lost a permission that it had
+        when the request was checked.
+
+        With ``tokens``, each key is read with its own token, and a denied key yields None instead of an error. Prefixes require ``tokens``,
+        and must come after the keys in ``wanted``.
+        """
         if tokens and (near := self._near) is not None:
             asked = self._servers.ask(lambda _, hold_s: near.find(wanted, tokens, consistency, hold_s), Repeat.FREELY)
             return await for_each("catalog", "get keys", TRACES.get(), asked)
@@ -72,9 +76,9 @@ class KeyValueClient(ServerClient):
         except PermissionDenied:
             if not tokens:
                 raise
-            return FoundKeys([None] * len(wanted), Contact())  # an older server has refused the token of the task
+            return FoundKeys([None] * len(wanted), Contact())  # an older server has refused the task's token
         if request.prefixes and not response.by_own_tokens:
-            return FoundKeys([None] * len(wanted), Contact())  # an older server has ignored them
+            return FoundKeys([None] * len(wanted), Contact())  # an older server has ignored the prefixes
         if not response.results:
             raise Unavailable("the catalog answered without a key")
         found = [_found(each) for each in response.results]
@@ -94,8 +98,11 @@ class KeyValueClient(ServerClient):
         after: bytes = b"",
         limit: int = 0,
     ) -> ListedKeys:
-        """Returns as soon as the first part is there. ``names_only``: the keys without values, each up to the first separator behind the
-        prefix. ``after`` and ``limit`` select a part of the list."""
+        """Lists the keys under a prefix, and returns as soon as the first part has arrived.
+
+        With ``names_only``, the keys have no values, and each is cut at the first separator after the prefix. ``after`` and ``limit``
+        select a range of the list.
+        """
         if (near := self._near_lists) is not None:
             wanted = KeyPrefix(prefix, names_only, separator)
             return await self._servers.ask(
@@ -139,7 +146,7 @@ class KeyValueClient(ServerClient):
         return Outcome(written.applied, written.index, written.reason)
 
     async def versions(self, request: keys_pb2.ListKeyVersionsRequest, consistency: Consistency) -> keys_pb2.ListKeyVersionsResponse:
-        """A page of the history of keys."""
+        """Returns a page of the history of keys."""
         request.consistency = _level(consistency)
         response: keys_pb2.ListKeyVersionsResponse = await self._call("ListKeyVersions", request)
         return response
@@ -150,7 +157,7 @@ class KeyValueClient(ServerClient):
         return response
 
     async def change_history(self, change: keys_pb2.HistoryChange) -> int:
-        """Returns the log index."""
+        """Changes the retention of key history, and returns the log index."""
         return int((await self._call("ChangeHistory", keys_pb2.ChangeHistoryRequest(change=change), Repeat.WITH_ID)).index)
 
     async def transact(
@@ -164,15 +171,15 @@ class KeyValueClient(ServerClient):
     async def read(
         self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT
     ) -> AsyncGenerator[TransactionResult, None]:
-        """The result of a transaction that only reads, in parts of one moment, because it may be larger than a message. If it fails, the
-        only part has the errors."""
+        """Runs a read-only transaction, and yields its result in parts, because it may be larger than a message. All parts reflect the same
+        point in time. If the transaction fails, the only part contains the errors."""
         message, level = transaction_to_proto(transaction), _level(consistency)
         if len(transaction.operations) > FEW or any(operation.verb is KeyVerb.GET_TREE for operation in transaction.operations):
             request = keys_pb2.StreamTransactionRequest(transaction=message, consistency=level)
             try:
                 first, others = await self._stream("StreamTransaction", request, is_often_short=True)
             except Unsupported:
-                pass  # a server of an older version answers in one message, or says that the results are too large
+                pass  # a server of an older version responds in one message, or says that the results are too large
             else:
                 async with aclosing(converted(_result, others, first)) as parts:
                     async for part in parts:

@@ -1,4 +1,7 @@
-"""Client of ``LinkService``. Takes and returns domain values."""
+"""Client of ``LinkService``, which manages links between secure clusters. Takes and returns domain values.
+
+A link lets one cluster (the reader) read from another (the provider). It is outbound at the reader and inbound at the provider.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ class LinkSummary(Struct, frozen=True):
 
 
 class LinkOffer(Struct, frozen=True):
-    """A new invitation. Its text contains a secret."""
+    """A new invitation for a reader. Its text contains a secret."""
 
     invitation: str
     expires_ns: int
@@ -38,7 +41,7 @@ class LinkOffer(Struct, frozen=True):
 
 
 class LinkClient(ServerClient):
-    """A server before version 0.7 responds with ``Unsupported``."""
+    """Creates, lists and removes links. A server before version 0.7 responds with ``Unsupported``."""
 
     stub = LinkServiceStub
 

@@ -1,6 +1,6 @@
-"""The messages on a hub's streams as plain values, for the cores (``proto/rostra/v1/catalog_stream.proto``).
+"""The messages that a hub (the watcher) and a catalog server exchange on the Watch and Write streams, as plain values without protobuf.
 
-``rostra.common.role_clients.catalog_stream`` converts them from and to protobuf.
+They mirror ``proto/rostra/v1/catalog_stream.proto``. ``rostra.common.role_clients.catalog_stream`` converts them from and to protobuf.
 """
 
 from __future__ import annotations
@@ -16,24 +16,24 @@ from rostra.common.role_clients.token_messages import TokenStates
 from rostra.errors import RostraError
 
 UNASKED: Final = 0
-"""Barrier number 0: a progress message without a request, for the watcher's own writes."""
+"""The barrier number of a progress message that the server sends unrequested, for the watcher's own writes."""
 ALL_MARKS: Final = 0
-"""The mark in a notice about all kept responses."""
+"""The mark of a notice that applies to all cached responses. A mark is the number by which the watcher identifies a cached response."""
 REPORT_S: Final = 1.0
-"""A server reports its freshness at this interval, unless a ``Pace`` permits a longer one."""
+"""The interval of the server's heartbeats, which report how fresh its state is, unless a ``Pace`` permits a longer one."""
 IDLE_REPORT_S: Final = 4.0
-"""The shortest interval after a ``Pace``. A server announces a longer one if it has many idle agents."""
+"""The shortest heartbeat interval after a ``Pace``. A server announces a longer one if it has many idle agents."""
 ASKED_CONTACT_S: Final = 0.2
-"""The interval while a barrier waits on the stream, also if the server is still looking for a leader."""
+"""The heartbeat interval while a barrier is pending on the stream, even if the server has no leader yet."""
 
 
 @dataclass(frozen=True, slots=True)
 class Subscribe:
-    """Starts watching ``topic`` with the permissions of a token; empty: the anonymous token. The server resumes after ``resume_index`` of
-    that cluster if it can, and if the token may still see ``visible_set``. Otherwise, and for index 0, it sends a snapshot.
-    ``once``: the present content is enough. ``may_share``: the server may use ``SnapshotPart.like`` and ``Delta.also``.
-    ``max_bytes``: the server may refuse a topic whose view would be larger. ``consistency``: how fresh the response to ``once`` should be.
-    ``mark``: the server confirms that answer, as after ``Keep``."""
+    """Starts watching ``topic`` with the permissions of ``token``, or of the anonymous token if that is empty.
+
+    The server resumes after ``resume_index`` of the cluster ``resume_cluster_id`` if it can, and if ``visible_set`` still names what the
+    token may read. Otherwise, and for index 0, it sends a snapshot.
+    """
 
     subscription: int
     topic: Topic
@@ -42,14 +42,19 @@ class Subscribe:
     token: str = field(default="", repr=False)
     visible_set: str = ""
     once: bool = False
+    """Whether this is a one-shot read: the server sends the current content and no later changes."""
     may_share: bool = False
+    """Whether the server may deduplicate entries with ``SnapshotPart.like`` and ``Delta.also``."""
     max_bytes: int = field(default=0, compare=False)
+    """If set, the server may refuse a topic whose view would be larger."""
     consistency: Consistency = Consistency.STALE
+    """How fresh the response to a one-shot read should be."""
     mark: int = 0
+    """If set, the watcher caches the response under this number, and the server tracks it as after ``Keep``."""
 
 
 class Keep(Struct, frozen=True):
-    """Asks whether the response with this index is still right, and for one ``KeptNotice`` when it no longer is."""
+    """Requests that the server confirm the cached response with this index, and send one ``KeptNotice`` when it becomes outdated."""
 
     mark: int
     topic: Topic
@@ -57,13 +62,13 @@ class Keep(Struct, frozen=True):
 
 
 class Unsubscribe(Struct, frozen=True):
-    """Stops watching a topic. Messages that are already on their way can still arrive."""
+    """Stops watching a topic. Messages that are already in flight can still arrive."""
 
     subscription: int
 
 
 class BarrierRequest(Struct, frozen=True):
-    """Asks the server to answer as soon as it has sent everything up to now. Numbers increase on a stream."""
+    """Requests a response as soon as the server has sent all changes up to now. ``number`` increases within a stream."""
 
     number: int
     consistency: Consistency
@@ -71,13 +76,13 @@ class BarrierRequest(Struct, frozen=True):
 
 
 class Pace(Struct, frozen=True):
-    """The longest time between two reports of the server that the watcher accepts; 0: a second."""
+    """The longest interval between two server heartbeats that the watcher accepts. 0 means one second."""
 
     longest_ms: int
 
 
 class Receipt(Struct, frozen=True):
-    """Confirms that the watcher has processed the part of a snapshot with this ``receipt``."""
+    """Confirms that the watcher has processed the ``SnapshotPart`` whose ``receipt`` is this number."""
 
     number: int
 
@@ -86,30 +91,35 @@ WatchRequest: TypeAlias = Subscribe | Unsubscribe | BarrierRequest | Pace | Rece
 
 
 class SnapshotPart(Struct, frozen=True):
-    """The state of a topic, or a part of it if ``more`` parts follow. ``visible_set`` names what the token may see; empty: everything.
-    ``hides``: there are entries that it may not see. ``once``: no changes follow. ``like``: the entries are those of this
-    other subscription; 0: they are here. ``receipt``: the number of the ``Receipt`` that the server waits for; 0: none."""
+    """The state of a topic, or a part of it if ``more`` parts follow."""
 
     subscription: int
     index: int
     entries: tuple[Entry, ...]
     more: bool = False
     visible_set: str = ""
+    """A name for what the token may read, or empty if it may read everything."""
     hides: bool = False
+    """Whether the topic has entries that the token may not read."""
     once: bool = False
+    """Whether this responds to a one-shot read, so that no changes follow."""
     like: int = 0
+    """If not 0, the entries are omitted because they equal those of this other subscription."""
     receipt: int = 0
+    """If not 0, the number of the ``Receipt`` that the server waits for."""
     packed_bytes: int = 0
     """Size of the entries in the message, if they came packed."""
     fresh: bool = False
-    """Whether the response is as fresh as its question demands."""
+    """Whether the response is as fresh as the one-shot read requested."""
     stamp: int = 0
-    """The stamp of the log entry at ``index``; 0: unknown."""
+    """The stamp (time and term) of the log entry at ``index``, or 0 if it is unknown."""
 
 
 class Delta(Struct, frozen=True):
-    """The changes of one log entry to a topic. ``hides``: there are entries that the token may not see. ``also`` are further
-    subscriptions with the same entries."""
+    """The changes that one log entry made to a topic.
+
+    ``hides`` is whether the topic has entries that the token may not read. ``also`` lists further subscriptions that get the same entries.
+    """
 
     subscription: int
     index: int
@@ -117,14 +127,16 @@ class Delta(Struct, frozen=True):
     hides: bool = False
     also: tuple[int, ...] = ()
     is_merged: bool = False
-    """Whether it stands for several deltas."""
+    """Whether this delta combines several deltas."""
     stamp: int = 0
-    """The stamp of the log entry at ``index``; 0: unknown."""
+    """The stamp (time and term) of the log entry at ``index``, or 0 if it is unknown."""
 
 
 class Resumed(Struct, frozen=True):
-    """The server resumes the topic after the watcher's index. ``index`` is that of the topic's last change. ``once``: the topic has
-    not changed, and no changes follow."""
+    """The server resumes the topic after the watcher's index, without a snapshot.
+
+    ``index`` is the index of the topic's last change. With ``once``, the topic has not changed, and no changes follow.
+    """
 
     subscription: int
     index: int
@@ -133,15 +145,15 @@ class Resumed(Struct, frozen=True):
 
 
 class Ended(Struct, frozen=True):
-    """The server ended a subscription."""
+    """The server closed a subscription."""
 
     subscription: int
     error: RostraError
 
 
 class BarrierResponse(Struct, frozen=True):
-    """A barrier is reached at ``index`` or later, unless there is an error. Number 0 is a progress message for a write of this process,
-    without a barrier."""
+    """The response to a barrier: it is reached at ``index`` or later, unless there is an error. Number 0 is no response to a barrier, but a
+    progress message for a write of this process."""
 
     number: int
     index: int
@@ -149,7 +161,8 @@ class BarrierResponse(Struct, frozen=True):
 
 
 class KeptNotice(Struct, frozen=True):
-    """A kept response is confirmed, or its topic changed at ``changed_index``. With neither, the server has forgotten the response."""
+    """A notice about a cached response (``Keep``): it is confirmed, or its topic changed at ``changed_index``. If neither is set, the
+    server no longer tracks the response."""
 
     mark: int
     changed_index: int = 0
@@ -160,8 +173,8 @@ WatchEvent: TypeAlias = KeptNotice | SnapshotPart | Delta | Resumed | Ended | Ba
 
 
 class WriteResult(Struct, frozen=True):
-    """The result of one write: applied at ``index``, unless there is an error. ``watch_told``: the server will send a progress message on
-    the process's Watch stream when everything up to ``index`` has been sent there."""
+    """The result of one write: applied at ``index``, unless there is an error. With ``watch_told``, the server will send a progress message
+    on the process's Watch stream when everything up to ``index`` has been sent there."""
 
     sequence: int
     index: int

@@ -20,15 +20,19 @@ from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
 
 class Asker(Struct, frozen=True):
-    """Who executes a query: ``agent`` is the node asked, for ``near`` "_agent", and ``address`` that of the client, for "_ip"."""
+    """The origin of a query, used to sort by distance. ``agent`` is the node that received the request, for ``near=_agent``. ``address`` is
+    the client's address, for ``near=_ip``."""
 
     agent: str = ""
     address: str = ""
 
 
 class Found(Struct, frozen=True):
-    """What a query found. ``datacenter`` answered last, and ``failovers`` is the number of other datacenters that were asked.
-    ``sorted``: the nearest instances come first. Otherwise their order is random."""
+    """The instances that a prepared query found.
+
+    ``datacenter`` is the last one that responded, and ``failovers`` is the number of other datacenters that were tried. If ``sorted``, the
+    nearest instances come first; otherwise their order is random.
+    """
 
     service: str
     instances: Sequence[ServiceInstance]
@@ -60,7 +64,7 @@ class QueryClient(ServerClient):
         return int((await self._call("DeleteQuery", request, Repeat.WITH_ID)).index)
 
     async def list(self, options: ReadOptions = DEFAULT, *, query_id: str = "") -> Result[Sequence[PreparedQuery]]:
-        """The query with that ID, or all, in order of ID. Empty if there is none."""
+        """Returns the query with this ID, or else all queries sorted by ID. The list is empty if there is none."""
         request = queries_pb2.ListQueriesRequest(options=options_to_proto(options), id=query_id)
         meta: Any = None
         found: dict[str, PreparedQuery] = {}
@@ -80,8 +84,8 @@ class QueryClient(ServerClient):
         without_outputs: bool = False,
         timeout_s: float = 0.0,
     ) -> Result[Found]:
-        """Executes the query with that ID or name. ``limit``: most instances; 0: all. ``near`` replaces that of the query.
-        Raises ``NotFound`` for an unknown query."""
+        """Executes the query with this ID or name, and returns at most ``limit`` instances, or all if it is 0. ``near`` overrides the
+        query's own setting. Raises ``NotFound`` for an unknown query."""
         request = queries_pb2.ExecuteQueryRequest(
             options=options_to_proto(options),
             query=query,
@@ -91,14 +95,14 @@ class QueryClient(ServerClient):
             client=asker.address,
             without_check_outputs=without_outputs,
         )
-        # The server asks other datacenters only within the time in the header, so a short hold time must not be that time.
+        # The timeout in the header also bounds failover to other datacenters, so it must not shrink with a short hold time.
         response = await self._call("ExecuteQuery", request, timeout_s=timeout_s or call_limit_s(self._servers.hold_s))
         instances = [instance_from_proto(instance) async for instance in in_slices(response.instances)]
         found = Found(response.service, instances, response.dns_ttl, response.datacenter, response.failovers, response.sorted)
         return result_from(found, response.meta)
 
     async def explain(self, query: str, options: ReadOptions = DEFAULT) -> Result[PreparedQuery]:
-        """The query that this ID or name selects, with its template filled in. Raises ``NotFound``."""
+        """Returns the query that this ID or name selects, with its template filled in. Raises ``NotFound``."""
         request = queries_pb2.ExplainQueryRequest(options=options_to_proto(options), query=query)
         response = await self._call("ExplainQuery", request)
         return result_from(query_from_proto(response.query), response.meta)

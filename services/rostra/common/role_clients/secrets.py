@@ -1,4 +1,9 @@
-"""Client of ``SecretsService``. Takes and returns domain values."""
+"""Client of ``SecretsService``, which rotates a secure cluster's secrets: the gossip key, the CA ("authority") and the backup key. Takes
+and returns domain values.
+
+The secrets are stored in the replicated log. A rotation has several steps, and each step increments the *epoch*. secrets.proto describes
+every field of the classes here.
+"""
 
 from __future__ import annotations
 
@@ -15,18 +20,18 @@ from rostra.v1 import gossip_pb2, secrets_pb2
 from rostra.v1.secrets_pb2_grpc import SecretsServiceStub
 
 FOLLOW_S: Final = 20.0
-"""How long a single step waits for the members."""
+"""How long one manual rotation step waits for the members to apply it."""
 
 
 class SecretKind(enum.Enum):
-    """The value is the number in the protobuf contract."""
+    """A secret that the leader can rotate. The value is the number in the protobuf contract."""
 
     GOSSIP_KEY = 1
     AUTHORITY = 2
 
 
 class Follower(Struct, frozen=True):
-    """A member that a change waits for. The fields are described at ``SecretsFollower`` in secrets.proto."""
+    """A member that a rotation waits for (``SecretsFollower`` in secrets.proto)."""
 
     name: str
     is_server: bool = False
@@ -39,12 +44,12 @@ class Follower(Struct, frozen=True):
 
     @property
     def has_all(self) -> bool:
-        """Whether it has taken the present step of both changes."""
+        """Whether the member has applied the current step of both the gossip key rotation and the CA rotation."""
         return self.has_keys and self.has_authority
 
 
 class SavingServer(Struct, frozen=True, kw_only=True):
-    """A living server and its backups. The fields are described in secrets.proto."""
+    """A live server, and whether its backups contain the current secrets (``SavingServer`` in secrets.proto)."""
 
     name: str
     saves: bool
@@ -57,14 +62,15 @@ class SavingServer(Struct, frozen=True, kw_only=True):
 
 
 class RecoveryMark(Struct, frozen=True):
-    """What a backup must have. The fields are described at ``GetRecoveryMarkResponse`` in secrets.proto."""
+    """A digest of the secrets, members, invitations and management tokens that an up-to-date backup must match, and the public key that
+    encrypts backups."""
 
     mark: str = ""
     backup_key: str = ""
 
 
 class SecretsStatus(Struct, frozen=True):
-    """The fields are described in secrets.proto. With ``epoch`` 0, the log has no secrets, and keys are changed by gossip."""
+    """The progress of the rotations. With ``epoch`` 0, the log has no secrets, and gossip keys are changed by gossip instead."""
 
     epoch: int = 0
     refusal: str = ""
@@ -83,7 +89,7 @@ class SecretsStatus(Struct, frozen=True):
 
 
 class Holder(Struct, frozen=True):
-    """A node, token, invitation or auth method that can get a new secret. The fields are described at ``SecretHolder`` in secrets.proto."""
+    """A node, token, invitation or auth method that can obtain the rotated secrets (``SecretHolder`` in secrets.proto)."""
 
     kind: str
     name: str
@@ -96,7 +102,7 @@ class Holder(Struct, frozen=True):
 
 
 class Holders(Struct, frozen=True):
-    """The fields are described at ``ListSecretHoldersResponse`` in secrets.proto."""
+    """Everything that can obtain the rotated secrets (``ListSecretHoldersResponse`` in secrets.proto)."""
 
     holders: tuple[Holder, ...]
     write_indexes: tuple[int, ...]
@@ -108,7 +114,7 @@ class Holders(Struct, frozen=True):
 
 
 class SecretsClient(ServerClient):
-    """A server before version 0.4 answers with ``Unsupported``."""
+    """Inspects and rotates the secrets. A server before version 0.4 responds with ``Unsupported``."""
 
     stub = SecretsServiceStub
 
@@ -116,37 +122,40 @@ class SecretsClient(ServerClient):
         return _status((await self._call("GetSecrets", secrets_pb2.GetSecretsRequest())).status)
 
     async def begin(self, kind: SecretKind) -> SecretsStatus:
-        """Returns when the log has the first step."""
+        """Starts a rotation, and returns once its first step is committed."""
         request = secrets_pb2.BeginSecretChangeRequest(kind=secrets_pb2.SecretKind.ValueType(kind.value))
         return _status((await self._call("BeginSecretChange", request)).status)
 
     async def holders(self) -> Holders:
-        """All that can get a new secret, without the caller's token."""
+        """Returns everything that can obtain the rotated secrets, except the caller's token."""
         found = await self._call("ListSecretHolders", secrets_pb2.ListSecretHoldersRequest())
         holders = tuple(Holder(*(getattr(each, name) for name in Holder.__struct_fields__)) for each in found.holders)
         indexes, fingerprints = tuple(found.write_indexes), tuple(found.fingerprints)
         return Holders(holders, indexes, found.token_index, fingerprints, found.backup_key, found.engine, found.is_open)
 
     async def replace_token(self, secret: str) -> None:
-        """Gives the caller's management token this secret."""
+        """Replaces the secret of the caller's management token."""
         response = await self._call("ReplaceManagementSecret", secrets_pb2.ReplaceManagementSecretRequest(secret_id=secret), Repeat.NEVER)
         await self._servers.catch_up(response.index)
 
     async def export(self) -> str:
-        """The text of a present ``cluster.json``."""
+        """Returns the text of an up-to-date ``cluster.json``."""
         return str((await self._call("ExportSecrets", secrets_pb2.ExportSecretsRequest(), Repeat.NEVER)).cluster_file)
 
     async def change_key(self, action: KeyAction, key: bytes) -> SecretsStatus:
-        """Takes one step. Followers without ``has_keys`` have not followed within ``FOLLOW_S``."""
+        """Performs one step of a gossip key rotation. Members without ``has_keys`` in the result have not applied it within
+        ``FOLLOW_S``."""
         request = secrets_pb2.ChangeGossipKeyRequest(action=gossip_pb2.KeyAction.ValueType(action.value), key=key)
         return _status((await self._call("ChangeGossipKey", request, Repeat.FREELY, wait_s=FOLLOW_S)).status)
 
     async def change_backup_key(self, key: str) -> SecretsStatus:
-        """Returns when the log has the public key. A server before version 0.5 answers with ``Unsupported``."""
+        """Sets the public key that encrypts backups, and returns once it is committed. A server before version 0.5 responds with
+        ``Unsupported``."""
         return _status((await self._call("ChangeBackupKey", secrets_pb2.ChangeBackupKeyRequest(key=key), Repeat.FREELY)).status)
 
     async def recovery_mark(self) -> RecoveryMark:
-        """Reflects every acknowledged write. A server before version 0.5 answers with ``Unsupported``."""
+        """Returns the digest that a current backup must match, as of every acknowledged write. A server before version 0.5 responds with
+        ``Unsupported``."""
         response = await self._call("GetRecoveryMark", secrets_pb2.GetRecoveryMarkRequest())
         return RecoveryMark(response.mark, response.backup_key)
 

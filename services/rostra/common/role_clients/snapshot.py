@@ -32,17 +32,21 @@ class SavedSnapshot(Struct, frozen=True):
     last_contact_ms: int
     chunks: AsyncIterator[bytes]
     is_sealed: bool = False
+    """Whether the file is encrypted with the backup key."""
 
 
 class SnapshotClient(ServerClient):
-    """Both directions are streams."""
+    """Saves and restores snapshots. The data is streamed in both directions."""
 
     stub = SnapshotServiceStub
 
     async def save(
         self, consistency: Consistency = Consistency.DEFAULT, *, in_consuls_format: bool = False, may_seal: bool = False
     ) -> SavedSnapshot:
-        """Returns when the first data is available. A server of version 0.2 ignores ``in_consuls_format``."""
+        """Requests a snapshot, and returns when its first data is available.
+
+        With ``may_seal``, a server that has a backup key encrypts the file. A server of version 0.2 ignores ``in_consuls_format``.
+        """
         request = snapshot_pb2.SaveSnapshotRequest(
             consistency=common_pb2.Consistency.ValueType(consistency.value), in_consuls_format=in_consuls_format, may_seal=may_seal
         )
@@ -56,7 +60,12 @@ class SnapshotClient(ServerClient):
     async def restore(
         self, chunks: AsyncIterator[bytes], *, revives_tokens: bool = False, revived: Revived | None = None
     ) -> AsyncGenerator[RestoreProgress | Restored]:
-        """Sends a whole file. Then yields the progress, and the result at the end. Closing it before that cancels the restore."""
+        """Uploads a snapshot file, then yields the progress of the restore and finally its result. Closing the generator earlier cancels
+        the restore.
+
+        With ``revives_tokens``, a secure cluster also restores the ordinary tokens that were deleted after the backup. ``revived`` names
+        further ACL records to restore to their state in the backup.
+        """
         first = snapshot_pb2.RestoreSnapshotRequest(
             wants_progress=True, revives_tokens=revives_tokens, revived=snapshot_pb2.RevivedRecords(**asdict(revived)) if revived else None
         )
@@ -89,7 +98,8 @@ class SnapshotClient(ServerClient):
             call.cancel()
 
     async def _begin_restore(self, first: snapshot_pb2.RestoreSnapshotRequest, channel: aio.Channel, hold_s: float) -> Any:
-        """Returns the call when the server is ready for the file. Only this part can be repeated, because the file can be read once."""
+        """Opens the call, and returns it once the server is ready for the file. Only this part can be retried, because the file can be read
+        only once."""
         try:
             call = self._method(channel, "RestoreSnapshot")()
         except aio.UsageError as error:
@@ -109,7 +119,7 @@ class SnapshotClient(ServerClient):
 
 
 async def _next(call: Any) -> Any:
-    """The next message; None at the end."""
+    """Returns the next message, or None at the end of the stream."""
     try:
         message = await call.read()
     except aio.AioRpcError as error:

@@ -1,4 +1,5 @@
-"""The common part of clients of bidirectional streams: exchange Hellos, send, receive, and convert errors."""
+"""The base class for clients of bidirectional gRPC streams: exchanges ``Hello`` messages (the handshake), sends, receives and converts
+errors."""
 
 from __future__ import annotations
 
@@ -26,11 +27,11 @@ M = TypeVar("M", bound=Message)
 HELLO_TIMEOUT_S: Final = 1.0
 """The maximum wait for the server's Hello. A server without a response counts as failed."""
 HELLO_STEPS: Final = 40
-"""That time is counted in so many steps, each in another turn of the event loop. Opening a stream takes about fifteen turns, so a process
-with a slow loop would otherwise give up on every server."""
+"""The Hello timeout is counted in this many steps, each in a separate iteration of the event loop. Opening a stream takes about fifteen
+iterations, so a process with a slow loop would otherwise give up on every server."""
 GROUP_MESSAGES: Final = 128
 GROUP_BYTES: Final = 64 * 1024
-"""The limits of messages that travel as one. The receiver converts such a group in a few milliseconds."""
+"""The count and size limits for messages that are sent together as one. The receiver converts such a group in a few milliseconds."""
 
 
 class BidiStream(Generic[Request, Response]):
@@ -40,7 +41,7 @@ class BidiStream(Generic[Request, Response]):
     """
 
     limits_hello = True
-    """False: the caller decides how long it waits for the Hello."""
+    """Whether ``HELLO_TIMEOUT_S`` applies. If False, the caller decides how long to wait for the Hello."""
 
     def __init__(self, method: Any, *opening: Request) -> None:
         """``opening`` is the Hello, followed by any other messages to send before the server's Hello arrives."""
@@ -83,14 +84,14 @@ class BidiStream(Generic[Request, Response]):
             raise await self._reason() from None
 
     async def _reason(self) -> RostraError:
-        """Why the stream takes no more messages."""
+        """Returns the error that explains why the stream accepts no more messages."""
         call = self._call
         if isinstance(call, aio.Call) and call.done() and (code := await call.code()) is not grpc.StatusCode.OK:
             return error_from_rpc(aio.AioRpcError(code, aio.Metadata(), await call.trailing_metadata(), await call.details()))
         return Unavailable("the server ended the stream")
 
     async def read(self) -> Response:
-        """The next message. Raises ``Unavailable`` if the server ends the stream."""
+        """Returns the next message. Raises ``Unavailable`` if the server closes the stream."""
         try:
             message = await self._call.read()
         except aio.AioRpcError as error:
@@ -111,13 +112,16 @@ class BidiStream(Generic[Request, Response]):
 
 
 def _unless_own(error: asyncio.CancelledError) -> BaseException:
-    """gRPC also raises this error if only the call was cancelled: by another task that uses it, or because its channel was closed."""
+    """Returns the error unchanged if the current task is being cancelled, and ``Unavailable`` otherwise.
+
+    gRPC also raises ``CancelledError`` if only the call was cancelled: by another task that uses it, or because its channel was closed.
+    """
     task = asyncio.current_task()
     return error if task is None or task.cancelling() else Unavailable("the stream was cancelled")
 
 
 def in_groups(messages: Iterable[M]) -> Iterator[list[M]]:
-    """Groups messages, in their order. A large one is a group by itself."""
+    """Splits messages into groups within the limits, in order. A large message forms a group of its own."""
     group: list[M] = []
     size = 0
     for message in messages:

@@ -1,6 +1,7 @@
-"""The messages about tokens on a Watch stream, as plain values and as protobuf.
+"""The messages with which a hub watches ACL tokens on a Watch stream, as plain values, and their conversion to and from protobuf.
 
-A server of version 0.2 lacks these messages. There, each token is a subscription of its topic, with the same number.
+A server of version 0.2 lacks these messages. For such a server, each token is watched by subscribing to a topic, with the token's number as
+the subscription number.
 """
 
 from __future__ import annotations
@@ -22,20 +23,23 @@ from rostra.v1 import acl_pb2
 from rostra.v1 import catalog_stream_pb2 as pb
 
 FIRST_NUMBER: Final = 2**62
-"""The numbers of tokens begin here, above those of all subscriptions."""
+"""The lowest number that identifies a watched token. It is above all subscription numbers."""
 
 
 @dataclass(frozen=True, slots=True)
 class WatchTokens:
-    """Starts watching the tokens in ``add``, which has their secrets by number, and stops watching those in ``remove``."""
+    """Starts watching the tokens in ``add``, which maps numbers to secrets, and stops watching those in ``remove``."""
 
     add: Mapping[int, str] = field(repr=False)
     remove: Sequence[int] = ()
 
 
 class TokenState(Struct, frozen=True):
-    """What the server says about a token. ``grants`` is encoded, and equal for tokens with the same links; None: the token is not valid.
-    ``is_pending``: the token exists, and its state follows later. With ``error``, the server does not watch the token."""
+    """The state of one token, as reported by the server.
+
+    ``grants`` holds its encoded permissions, which are equal for tokens with the same policies and roles; it is None if the token is not
+    valid. ``is_pending`` means that the token exists and its state follows later. With ``error``, the server does not watch the token.
+    """
 
     number: int
     grants: bytes | None = None
@@ -53,7 +57,7 @@ class TokenStates(Struct, frozen=True):
 
 
 def token_requests(request: WatchTokens, *, as_topics: bool) -> Iterator[pb.WatchRequest]:
-    """The messages to send."""
+    """Yields the protobuf messages for a request. With ``as_topics``, they are subscriptions, for a server of version 0.2."""
     if not as_topics:
         add = (pb.WatchedToken(number=number, secret=secret) for number, secret in request.add.items())
         yield pb.WatchRequest(tokens=pb.WatchTokens(add=add, remove=request.remove))
@@ -74,7 +78,7 @@ def token_states(message: pb.TokenStates) -> TokenStates:
 
 
 def token_states_in_topic(message: pb.WatchResponse) -> TokenStates | None:
-    """What a server of version 0.2 says about a token. None if the message is about something else."""
+    """Returns the token state in a topic message from a server of version 0.2, or None if the message is about something else."""
     if message.ended.subscription >= FIRST_NUMBER:
         return TokenStates(0, [TokenState(message.ended.subscription, error=error_from_detail(message.ended.error))])
     content = message.delta if message.HasField("delta") else message.snapshot

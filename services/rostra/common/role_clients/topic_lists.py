@@ -1,4 +1,7 @@
-"""Lists that a catalog selects, in pages: by a direct call within the process, else by ``CatalogStreamService.ListTopic``."""
+"""Client for paged lists of a topic (nodes, services, instances or checks) that the catalog filters, so that the caller needs no view.
+
+It uses a direct call if the catalog is in this process, and ``CatalogStreamService.ListTopic`` otherwise.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +33,8 @@ _RECORDS: Final[dict[TopicKind, type[Struct]]] = {
 
 
 class TopicListClient(ServerClient):
-    """Lists topics. ``translates_wan``: the records of other datacenters have their WAN addresses. ``near`` is the catalog behind
-    ``servers``, if it is in this process."""
+    """Lists topics in pages. With ``translates_wan``, the records of other datacenters have their WAN addresses. ``near`` gives direct
+    access to the catalog behind ``servers``, if it is in this process."""
 
     stub = CatalogStreamServiceStub
 
@@ -51,17 +54,19 @@ class TopicListClient(ServerClient):
         return self._near is None
 
     def may_be_large(self, topic: Topic) -> bool:
-        """Whether to ask for pages before a view. Another process is not asked about one service, because most are small."""
+        """Whether to request pages before trying a view. For a catalog in another process, a single service counts as small, because most
+        are."""
         if self._near is not None:
             return self._near.is_large(topic)
         return topic.kind is not TopicKind.SERVICE
 
     def is_very_large(self, selection: Selection) -> bool:
-        """Whether a selection that was listed with ``only_if_large`` has more than ``SMALL`` records. Another process lists no other."""
+        """Whether a selection that was listed with ``only_if_large`` has more than ``SMALL`` records. Always True for a catalog in another
+        process, which returns only such selections."""
         return self._near is None or self._near.count_records(selection) > SMALL
 
     async def list(self, selection: Selection, options: ReadOptions, *, only_if_large: bool = False) -> ListedTopic | None:
-        """Applies the filter of ``options``. With ``only_if_large``, another process returns None for a small topic. Raises
+        """Applies the filter of ``options``. With ``only_if_large``, a catalog in another process returns None for a small topic. Raises
         ``Unsupported`` for a server of version 0.4."""
         if (near := self._near) is not None:
             ask = partial(near.list, replace(selection, filter=options.filter), options.consistency)
@@ -86,7 +91,7 @@ class TopicListClient(ServerClient):
             return None
         contact = Contact(known_leader=first.meta.known_leader, last_contact_ms=first.meta.last_contact_ms)
         pages = converted(partial(_page, _RECORDS[selection.topic.kind]), others, first)
-        await anext(pages)  # the first part has no records; closing ``pages`` now ends the call
+        await anext(pages)  # the first part has no records; closing ``pages`` now cancels the call
         return ListedTopic(first.meta.index, contact, first.hides, first.is_empty, pages)
 
 

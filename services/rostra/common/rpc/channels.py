@@ -1,4 +1,5 @@
-"""Channels to roles in other processes."""
+"""Creates gRPC channels to roles in other processes, with rostra's message limits, reconnect and keepalive options. Their calls carry the
+current task's token."""
 
 from __future__ import annotations
 
@@ -18,9 +19,10 @@ from rostra.connecting.keepalive import QUIET_S
 from rostra.errors import BadRequest
 
 WINDOW_BYTES: Final = 4 << 20
-"""What a server may send unacknowledged. To size this window itself, gRPC would answer each report to an idle agent with a ping."""
+"""The HTTP/2 flow control window: how much a server may send unacknowledged. It is fixed, because gRPC's automatic sizing would reply with
+a ping to every heartbeat that an idle agent receives."""
 HAS_FIXED_WINDOW: Final = tuple(map(int, grpc.__version__.split(".")[:2])) >= (1, 86)
-"""An older grpcio may apply the size only to streams, and leave the connection at 64 KiB (1.64 does)."""
+"""Whether ``WINDOW_BYTES`` is used. An older grpcio may apply the size only to streams, and leave the connection at 64 KiB (1.64 does)."""
 VANISHED_S: Final = 4.0
 """A connection between roles is closed if the other host acknowledges nothing for this long. The role may have moved."""
 
@@ -31,7 +33,8 @@ OPTIONS: Final = (
     ("grpc.initial_reconnect_backoff_ms", 50),
     ("grpc.max_reconnect_backoff_ms", 500),
     # The time limit of one attempt, in spite of its name. TCP, TLS and HTTP/2 take four round trips, each of which may take a second. The
-    # limit is not longer because an attempt whose packets are lost must end: the kernel repeats it after 1 and 3 s, then only after 7 s.
+    # limit is not longer because an attempt whose packets are lost must be abandoned: the kernel repeats it after 1 and 3 s, then only
+    # after 7 s.
     ("grpc.min_reconnect_backoff_ms", 5000),
     # A connection whose packets are lost is closed after 10 s, and opened again when the network is back. TCP alone doubles its waiting
     # time: measured, it recovered 48 s after a network failure of one minute. gRPC sets TCP_USER_TIMEOUT to the second option; the third
@@ -40,7 +43,7 @@ OPTIONS: Final = (
     ("grpc.keepalive_timeout_ms", 10_000),
     ("grpc.http2.ping_timeout_ms", 10_000),
     ("grpc.http2.max_pings_without_data", 0),
-    # A connection without calls is closed, because etcd and rostra 0.5 permit no pings on it. gRPC looks once in this time whether there
+    # A connection without calls is closed, because etcd and rostra 0.5 permit no pings on it. gRPC checks once per interval whether there
     # was a call, so it closes the connection within twice this time. The next call connects again.
     ("grpc.client_idle_timeout_ms", QUIET_S * 1000 // 2),
     *((("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", WINDOW_BYTES)) if HAS_FIXED_WINDOW else ()),
@@ -52,20 +55,21 @@ OPTIONS: Final = (
 )
 _OWN_OPTIONS: Final = (*OPTIONS, ("grpc.primary_user_agent", OWN_USER_AGENT), ("grpc.max_metadata_size", 2 * MAX_OWN_TEXT_BYTES))
 _FOR_NAMES: Final = {"grpc.keepalive_time_ms": 5500, "grpc.keepalive_timeout_ms": int(VANISHED_S * 1000)}
-"""gRPC resolves a name again only after its connection has failed. With these options, that takes less than 10 s."""
+"""Options for a target that is a host name. gRPC resolves a name again only after its connection has failed; with these options, that takes
+less than 10 s."""
 
 
 class Connector(Protocol):
-    """Creates all channels of a process to other processes. So it is the only place that decides how they are secured."""
+    """Creates all channels of a process to other processes, so it alone decides how they are secured."""
 
     def connect(self, target: str) -> aio.Channel:
-        """A channel to ``HOST:PORT`` or ``unix:PATH``. It connects on first use, and again after a failure."""
+        """Returns a channel to ``HOST:PORT`` or ``unix:PATH``. It connects on first use, and again after a failure."""
         ...
 
 
 def connect(target: str, credentials: grpc.ChannelCredentials | None = None, name: str = "") -> aio.Channel:
-    """As ``Connector.connect``: in plaintext, or with TLS if there are ``credentials``. ``name``: the name that the server's certificate
-    must have."""
+    """Returns a channel like ``Connector.connect``: in plaintext, or with TLS if there are ``credentials``. ``name`` is the name that the
+    server's certificate must have."""
     if not target.startswith("unix:") and ":" not in target:
         raise BadRequest(f"{target!r} is neither HOST:PORT nor unix:PATH", field="address")
     options = [*(dict(_OWN_OPTIONS) | (_FOR_NAMES if host_name(target) else {})).items()]
@@ -77,8 +81,10 @@ def connect(target: str, credentials: grpc.ChannelCredentials | None = None, nam
 
 
 def connect_to_provider(address: str, credentials: grpc.ChannelCredentials, name: str) -> aio.Channel:
-    """A channel to a server of a linked cluster. Its calls carry no token, client address or trace. That cluster chooses the address,
-    so the scheme is fixed: gRPC would read the host ``unix`` as one."""
+    """Returns a channel to a server of a linked cluster. Its calls carry no token, client address or trace.
+
+    That cluster chooses the address, so the scheme is fixed to ``dns``: gRPC would otherwise take a host named ``unix`` for a scheme.
+    """
     options = dict(_OWN_OPTIONS) | (_FOR_NAMES if host_name(address) else {}) | {"grpc.ssl_target_name_override": name}
     return _AnonymousChannel(aio.secure_channel(f"dns:///{address}", credentials, options=[*options.items()]))
 
@@ -86,7 +92,7 @@ def connect_to_provider(address: str, credentials: grpc.ChannelCredentials, name
 def connect_outside(
     target: str, credentials: grpc.ChannelCredentials | None = None, *, max_response_bytes: int = MAX_RESPONSE_BYTES
 ) -> aio.Channel:
-    """A channel to a server that is not rostra's. Its calls carry no token: it must not learn them."""
+    """Returns a channel to a third-party server. Its calls carry no token, because that server must not learn any."""
     limits = {"grpc.max_receive_message_length": max_response_bytes, "grpc.max_send_message_length": -1}
     options = [*(dict(OPTIONS) | limits).items()]  # gRPC takes the first value of an option that is there twice
     if credentials is None:
@@ -160,8 +166,8 @@ class _AnonymousChannel(TokenChannel):
 
 
 class _KeptStatus:
-    """In place of the inner call of a stream. If a write fails because the server has ended the stream, grpc.aio would replace the server's
-    status with "Internal error from Core". It has no public way to prevent that."""
+    """A proxy for the inner call of a stream that preserves the server's status. If a write fails because the server has closed the stream,
+    grpc.aio would replace the server's status with "Internal error from Core". It has no public way to prevent that."""
 
     def __init__(self, inner: Any) -> None:
         self._inner = inner

@@ -1,4 +1,4 @@
-"""What the descriptor of a field says, in every supported version of protobuf."""
+"""Reads a protobuf field descriptor in a way that works in every supported version of protobuf."""
 
 from __future__ import annotations
 

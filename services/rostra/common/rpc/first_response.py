@@ -1,4 +1,4 @@
-"""One request to several servers, for reads that must not wait for a server that hangs."""
+"""Hedged requests: sends one read to several servers in turn and takes the first response, so that a hanging server does not delay it."""
 
 from __future__ import annotations
 
@@ -12,8 +12,11 @@ T = TypeVar("T")
 
 
 async def first_response(calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], *, next_after_s: float, within_s: float) -> T:
-    """Returns the first response. The next call begins when one fails, or when none has answered for ``next_after_s``. When all have
-    failed, or after ``within_s``, raises the first refusal, or else the last error or ``Timeout``."""
+    """Returns the first successful response. The next call starts when one fails, or when none has responded for ``next_after_s``.
+
+    When all have failed, or after ``within_s``, raises the first error that is neither ``Unavailable`` nor ``Timeout``, or else the last
+    error or ``Timeout``.
+    """
     clock = asyncio.get_running_loop().time
     end = clock() + within_s
     coming = list(calls)

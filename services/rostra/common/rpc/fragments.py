@@ -1,4 +1,5 @@
-"""Records encoded as items of the repeated field 1 of a response. Concatenated with its other encoded fields, they are the response.
+"""Encodes records as *fragments*: items of repeated field 1 of a protobuf response. Concatenated with the other encoded fields, they form
+the response, so a record is encoded only once.
 
 https://protobuf.dev/programming-guides/encoding/
 """
@@ -10,7 +11,7 @@ from typing import Final
 from google.protobuf.message import Message
 
 FIRST_FIELD: Final = 0x0A
-"""The tag of field 1 with a length: the list of a response, and ``TopicEntry.key``."""
+"""The tag of a length-delimited field 1: the list of a response, and ``TopicEntry.key``."""
 ENTRY_INDEX: Final = 0x10
 """The tag of ``TopicEntry.index``."""
 CONTINUES: Final = 0x80
@@ -40,7 +41,7 @@ def fragment_in_entry(data: bytes) -> bytes:
 
 
 def _varint(data: bytes, place: int) -> tuple[int, int]:
-    """Returns the number at ``place``, and the position after it."""
+    """Returns the number at ``place``, and the offset after it."""
     number = shift = 0
     while (byte := data[place]) >= CONTINUES:
         number |= (byte - CONTINUES) << shift

@@ -1,4 +1,5 @@
-"""The methods of a role, wrapped with error conversion and metrics. Listeners and the in-process channel serve the same table."""
+"""The table of a role's gRPC methods, each wrapped with request limits, error conversion, tracing and metrics. Listeners and the in-process
+channel serve the same table."""
 
 from __future__ import annotations
 
@@ -29,7 +30,7 @@ from rostra.errors import BadRequest, PermissionDenied, RostraError, Unsupported
 log = logging.getLogger("rostra.rpc")
 
 SHORT_BYTES: Final = 1024
-"""A longer request with lists may take long to convert, so it waits for its turn (``time_slices``)."""
+"""A longer request with lists may be slow to convert, so it waits for a time slice of the event loop (``time_slices``)."""
 SMALL_REQUEST_BYTES: Final = 1 << 20
 CARRY_VALUES: Final = (
     "rostra.v1.KeyValueService.PutKey",
@@ -38,7 +39,8 @@ CARRY_VALUES: Final = (
     "rostra.v1.ConsensusService.Propose",
     "rostra.v1.RaftService.Exchange",
 )
-"""The methods whose requests may be larger. Others are refused before they are decoded, which takes time and memory."""
+"""The methods whose requests may exceed ``SMALL_REQUEST_BYTES``. For other methods, such a request is refused before it is decoded, because
+decoding takes time and memory."""
 
 _LATENCY = Histogram(
     "rostra_rpc_seconds",
@@ -126,7 +128,8 @@ def _small(deserialize: Any) -> Callable[[bytes], Any]:
 
 
 def _counting(deserialize: Any) -> Callable[[bytes], Any]:
-    """Raises ``BadRequest`` for a request with too many items. Requests within the process are not counted again."""
+    """Wraps a deserializer to raise ``BadRequest`` for a request with too many list items. Requests within the process are not counted
+    again."""
 
     def read(data: bytes) -> Any:
         request = deserialize(data)
@@ -137,7 +140,7 @@ def _counting(deserialize: Any) -> Callable[[bytes], Any]:
 
 
 class _Unread(Struct):
-    """A request that the method decodes itself."""
+    """A request that gRPC has not decoded. The method's wrapper decodes it."""
 
     data: bytes
     deserialize: Callable[[bytes], Any]
@@ -145,19 +148,19 @@ class _Unread(Struct):
     async def read(self) -> Any:
         if len(self.data) > SHORT_BYTES:
             await begin_request()
-        data, self.data = self.data, b""  # the frames of the callers keep this object; see ``abort``
+        data, self.data = self.data, b""  # the callers' frames keep this object alive; see ``abort``
         return self.deserialize(data)
 
 
 def undecoded(request: Any) -> bytes | None:
-    """Returns the bytes of a request that is forwarded, or that its method decodes itself. Returns None for a message."""
+    """Returns the bytes of a request that is being forwarded or whose decoding was deferred. Returns None for a decoded message."""
     if type(request) is _Unread:
         return request.data
     return request if isinstance(request, bytes) else None
 
 
 def changed_request(request: Any, change: Callable[[Any], Any]) -> Any:
-    """Returns the request with ``change`` applied. If its method decodes it, the change happens then."""
+    """Returns the request with ``change`` applied. If decoding was deferred, the change is applied after decoding."""
     if type(request) is _Unread:
         deserialize = request.deserialize
         request.deserialize = lambda data: change(deserialize(data))
@@ -166,8 +169,11 @@ def changed_request(request: Any, change: Callable[[Any], Any]) -> Any:
 
 
 def _deferring(deserialize: Any, most_bytes: float) -> Callable[[bytes], Any]:
-    """Leaves two kinds of requests to the method. A long one must wait for its turn, and may be counted. For one that cannot be decoded,
-    gRPC itself would report an unexpected server error, and would fail if the caller has disconnected."""
+    """Wraps a deserializer to defer decoding to the method's wrapper for two kinds of requests.
+
+    A request over ``most_bytes`` must wait for a time slice, and may count against ``LONG_CALLS``. For an invalid request, gRPC itself
+    would report an unexpected server error, and would fail if the caller has disconnected.
+    """
 
     def read(data: bytes) -> Any:
         if len(data) > most_bytes:
@@ -221,7 +227,7 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
         open_streams.inc()
         take_token(context)
         trace, failure = STEP.get().trace, ""
-        step = trace and begin(role, name, trace)  # it does not become STEP: the task may be that of the reader
+        step = trace and begin(role, name, trace)  # not stored in STEP, because this may run in the task of the stream's reader
         try:
             size = 0
             if type(request) is _Unread:
@@ -246,18 +252,18 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
 
 
 def _role_of(behaviour: Any) -> str:
-    """The package below ``rostra`` that has the method, such as ``catalog``."""
+    """Returns the package below ``rostra`` that has the method, such as ``catalog``."""
     package = str(getattr(behaviour, "__module__", "")).partition(".")[2].partition(".")[0]
     return "rpc" if package in ("", "common") else package
 
 
 def count_refusal(service: str, method: str) -> None:
-    """Counts a call that access control refused. Only a response that is no error must be counted by the method itself."""
+    """Counts a call that access control refused. A method calls this itself only if it reports the refusal without an error."""
     _REFUSED.labels(service, method).inc()
 
 
 async def abort(service: str, method: str, error: Exception, context: Any, request: object = None) -> None:
-    """Ends a call with the status of the error, and counts it. gRPC keeps the error in a reference cycle until the next garbage
+    """Aborts a call with the status of the error, and counts it. gRPC keeps the error in a reference cycle until the next garbage
     collection, so its frames must not keep the request."""
     trailing: tuple[tuple[str, bytes], ...] = ()
     if isinstance(error, DecodeError):

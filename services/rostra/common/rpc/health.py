@@ -1,4 +1,5 @@
-"""``grpc.health.v1`` (https://github.com/grpc/grpc/blob/master/doc/health-checking.md): the methods of a listener, and the call."""
+"""The standard gRPC health service, ``grpc.health.v1``: its handlers for a listener, and client helpers
+(https://github.com/grpc/grpc/blob/master/doc/health-checking.md)."""
 
 from __future__ import annotations
 
@@ -19,14 +20,14 @@ POLL_S: Final = 0.25
 HANDSHAKE_S: Final = 0.5
 
 Readiness = Mapping[str, Callable[[], bool | Awaitable[bool]]]
-"""Full service name to a function that tells whether the role is ready. It is asynchronous if the role is in another process.
-The empty name is the whole process, which serves by default."""
+"""Maps each full service name to a function that returns whether its role is ready. The function is asynchronous if the role is in another
+process. The empty name stands for the whole process, which is serving by default."""
 
 
 async def is_only_busy(error: str, connect: Callable[[str], aio.Channel], *addresses: str) -> bool:
-    """Whether a call has timed out, although each process on its path takes a new connection.
+    """Whether a call timed out only because a process is busy: every process on its path still accepts a new connection.
 
-    gRPC's own threads make the handshake. So it waits behind no request, but fails at a firewall and at a frozen process.
+    gRPC's own threads perform the handshake, so it does not wait behind requests. It does fail at a firewall or a frozen process.
     """
     if NO_RESPONSE not in error:
         return False
@@ -40,7 +41,8 @@ async def is_only_busy(error: str, connect: Callable[[str], aio.Channel], *addre
 
 
 async def is_serving(channel: aio.Channel, service: str = "", timeout_s: float | None = None) -> bool:
-    """Asks a server about one service, or about itself. Raises ``AioRpcError`` if the call fails."""
+    """Whether a server reports that a service is serving, or for an empty name the server itself. Raises ``AioRpcError`` if the call
+    fails."""
     check: Any = channel.unary_unary(
         f"/{SERVICE}/Check", request_serializer=HealthCheckRequest.SerializeToString, response_deserializer=HealthCheckResponse.FromString
     )
@@ -58,7 +60,7 @@ def only_while(condition: Callable[[], bool], readiness: Readiness) -> Readiness
 
 
 def health_handlers(readiness: Readiness) -> Handlers:
-    """The methods ``Check``, ``List`` and ``Watch``."""
+    """Returns the handlers of the methods ``Check``, ``List`` and ``Watch``."""
     servicer, handlers = _Servicer(readiness), Handlers()
     codec = HealthCheckRequest.FromString, HealthCheckResponse.SerializeToString
     methods: dict[str, grpc.RpcMethodHandler[Any, Any]] = {

@@ -1,4 +1,5 @@
-"""The Hello with which each side begins a stream: protocol range, cluster, node, role, access control."""
+"""Builds and checks the ``Hello``, the first message that each side sends on a stream: protocol range, cluster, node, role and access
+control mode."""
 
 from __future__ import annotations
 
@@ -16,7 +17,8 @@ PROTOCOL_MAX: Final = 1
 def make_hello(
     identity: Identity, role: str, cluster_id: str = "", datacenter: str = "", *, access: AccessMode = AccessMode.UNKNOWN
 ) -> common_pb2.Hello:
-    """The first message of a stream. ``cluster_id`` is empty if the sender does not know it. ``datacenter`` is the target of the stream."""
+    """Returns the first message of a stream. ``cluster_id`` is empty if the sender does not know it. ``datacenter`` is the target of the
+    stream."""
     node = common_pb2.NodeIdentity(name=identity.name, id=identity.id, datacenter=identity.datacenter)
     return common_pb2.Hello(
         protocol_min=PROTOCOL_MIN,
@@ -38,5 +40,5 @@ def check_hello(hello: common_pb2.Hello, cluster_id: str = "") -> None:
 
 
 def describe(hello: common_pb2.Hello) -> str:
-    """A short description of the peer, for errors and logs."""
+    """Returns a short description of the peer, for errors and logs."""
     return f"{hello.role or 'peer'} of node {hello.node.name or 'unknown'}"

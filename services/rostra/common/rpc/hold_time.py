@@ -1,4 +1,5 @@
-"""The hold time: how long a request waits for a leader (``rpc_hold_timeout``), and at most for the response of a running process."""
+"""The hold time: how long a request waits for a leader (``rpc_hold_timeout``). It is also the longest wait for a running process to
+respond."""
 
 from __future__ import annotations
 
@@ -11,6 +12,9 @@ RESPONSE_S: Final = 3.0
 
 
 def call_limit_s(hold_s: float) -> float:
-    """The time limit of a call that the server may hold for ``hold_s``. It is longer, so that the server's own error arrives. A short hold
-    time does not shorten it, because the work of a server takes its time too."""
+    """Returns the timeout for a call that the server may hold for ``hold_s``.
+
+    The timeout is longer than the hold time, so that the server's own error can arrive. A short hold time does not shorten it, because the
+    server also needs time for the work itself.
+    """
     return max(hold_s, HOLD_S) + RESPONSE_S

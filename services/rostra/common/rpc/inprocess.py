@@ -1,11 +1,11 @@
-"""A channel without a socket, between roles in one process and one event loop.
+"""A gRPC channel without a socket, between roles in one process and one event loop.
 
 Generated stubs accept it like any ``grpc.aio.Channel``. Messages, methods, deadlines, cancellation, errors, flow control and message limits
 are the same (docs/design/channels.md), even the exception that a broken stream raises. A contract test runs every client over both
 kinds of channel. Messages are passed on without a copy, so a message must not change once it is sent. With ``verify`` (for tests), the
 channel serialises each message at both ends and fails if they differ. A response that the method has already encoded is decoded.
 
-Unlike with a socket, a method starts as soon as it is called. For unary calls it runs in the caller's turn of the event loop.
+Unlike with a socket, a method starts as soon as it is called. For unary calls it runs in the caller's task.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from rostra.errors import RostraError, Unsupported
 
 MAX_MESSAGE_BYTES: Final = 10 << 20
 """Maximum size of a request: the largest command, and a batch of small ones. It limits the memory that an unknown client can make a server
-use for a message. Methods that carry no values of keys take less (``handlers``)."""
+use for a message. Methods that carry no KV values have a lower limit (``handlers``)."""
 MAX_RESPONSE_BYTES: Final = 12 << 20
-"""Maximum size of a response. Only one with a large value of a key exceeds 4 MiB, which is the default limit of gRPC's clients."""
+"""Maximum size of a response. Only one with a large KV value exceeds 4 MiB, which is the default limit of gRPC's clients."""
 STREAM_LIMIT: Final = 64
 """Number of messages in flight in each direction of a stream before the sender waits."""
 IN_PROCESS: Final = "in-process"
@@ -74,7 +74,7 @@ class _Context:
 
 
 class Channel(aio.Channel):
-    """What all of rostra's channels have in common."""
+    """The base class of all of rostra's channels."""
 
     def stream_unary(self, method: str, *_: Any, **__: Any) -> Any:
         raise Unsupported(f"{method}: rostra has no methods that take a stream and answer once")
@@ -123,8 +123,11 @@ class InProcessChannel(Channel):
         return call
 
     async def answers(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
-        """Yields the responses of a method that streams. It runs only while the caller waits for the next one, and in the caller's task. So
-        it needs no task and no pipe. Not for a method that must notice something meanwhile."""
+        """Yields the responses of a streaming method, which runs in the caller's task and only while the caller waits for the next
+        response.
+
+        This needs no task and no pipe. It is not suitable for a method that must react to events between responses.
+        """
         behaviour = self._find(method).unary_stream
         try:
             async with contextlib.aclosing(behaviour(self._received(self._sent(request)), _NO_DEADLINE)) as messages:
@@ -145,7 +148,7 @@ class InProcessChannel(Channel):
             await asyncio.get_running_loop().create_future()
 
     async def channel_ready(self) -> None:
-        """Returns at once, since the channel is always ready."""
+        """Returns immediately, since the channel is always ready."""
 
     def _find(self, method: str) -> Any:
         handler = self._find_or_none(method)
@@ -181,7 +184,7 @@ class InProcessChannel(Channel):
 
 
 class EncodedChannel(InProcessChannel):
-    """For forwarded calls with a single request, whose messages are bytes."""
+    """An in-process channel whose requests and responses are raw bytes, for forwarded calls with a single request."""
 
     def __init__(self, handlers: Handlers) -> None:
         super().__init__(Handlers({path: _decoding(handler) for path, handler in handlers.methods.items()}))
@@ -232,11 +235,13 @@ class _UnaryCallable:
         return channel._received(channel._answered(self._method, response))
 
     def at_once(self, request: Any) -> Any:
-        """Calls a method that does not need to wait, without a task, a timer or a turn of the event loop. Returns None if the method would
-        wait, or fails: the caller then makes a normal call, which gives the response or the error. The method runs without the wrapper from
-        ``Handlers`` and without the limits of messages, which would cost more than the method itself."""
+        """Calls a method synchronously, without a task, a timer or an iteration of the event loop.
+
+        Returns None if the method would wait or fails; the caller then makes a normal call to get the response or the error. The method
+        runs without the wrapper from ``Handlers`` and without message size limits, which would cost more than the method itself.
+        """
         if self._behaviour is None:
-            # A servicer's method may have a decorator of its own: the wrapper around the bound method is to go, not the one inside.
+            # Strip only the wrappers around the bound method, and keep any decorator of the servicer's own method.
             self._behaviour = inspect.unwrap(self._channel._find(self._method).unary_unary, stop=inspect.ismethod)
         answering = self._behaviour(request, _NO_DEADLINE)
         try:
@@ -262,7 +267,7 @@ class _Outcome:
 
 
 class _StreamCall:
-    """The caller's side of a stream. A separate task serves it, and ends with it."""
+    """The caller's side of a stream. A separate task serves it, and exits when it closes."""
 
     def __init__(
         self, channel: InProcessChannel, method: str, behaviour: Any, request: Any, timeout: float | None, metadata: Metadata
@@ -293,7 +298,7 @@ class _StreamCall:
         self._requests.close()
 
     async def read(self) -> Any:
-        """The next message, or ``grpc.aio.EOF``. If the reader is cancelled, the call is cancelled too, as with grpc.aio."""
+        """Returns the next message, or ``grpc.aio.EOF``. If the reader is cancelled, the call is cancelled too, as with grpc.aio."""
         try:
             return self._channel._received(await self._responses.receive())
         except PipeClosed:
@@ -329,7 +334,7 @@ class _StreamCall:
         return self._outcome.done
 
     def feed(self, requests: AsyncIterable[Any] | Iterable[Any]) -> None:
-        """Writes all messages of the iterable, then ends the request stream."""
+        """Writes all messages of the iterable, then closes the request stream."""
         self._feeder = asyncio.get_running_loop().create_task(_feed(requests, self.write, self.done_writing), name="in-process feeder")
 
 
@@ -372,7 +377,7 @@ async def _serve(
     except aio.AioRpcError as error:
         outcome.error = error
     except PipeClosed:
-        pass  # the caller has ended the stream
+        pass  # the caller has closed the stream
     finally:
         outcome.done = True
         responses.close()

@@ -1,6 +1,7 @@
-"""Limits the bytes of long requests in calls that can last: blocking reads, and calls that are answered with a stream.
+"""Limits the total size of large requests in long-running calls: blocking reads, and calls with a streamed response.
 
-Such a call keeps its names, tags and filter until it ends. The limit on the number of calls pays for a request of the usual size.
+Such a call keeps the names, tags and filter of its request in memory until it finishes. Requests of the usual size need no accounting,
+because the limit on the number of calls covers them.
 """
 
 from __future__ import annotations
@@ -22,11 +23,11 @@ MAX_DECODED_BYTES: Final = 1 << 20
 """Servers refuse a longer read request, so an agent that forwards it does not decode it."""
 USUAL_BYTES: Final = 4096
 MAX_BYTES: Final = 32 * 1024 * 1024
-"""Bytes of all longer requests in such calls of a process. In memory, they take about three times as much."""
+"""The limit for all requests over ``USUAL_BYTES`` in a process's long-running calls. In memory, they take about three times as much."""
 
 
 def can_block(request: Any) -> bool:
-    """Whether requests of this type have the options of a read."""
+    """Whether requests of this type have ``ReadOptions``, and so can block."""
     return isinstance(request, Message) and any(field.message_type is ReadOptions.DESCRIPTOR for field in request.DESCRIPTOR.fields)
 
 
@@ -41,7 +42,7 @@ def wait_s(options: ReadOptions) -> float:
 
 
 def forwarded_wait_s(path: str, data: bytes) -> float:
-    """``wait_s`` for the encoded request of any unary method."""
+    """Returns ``wait_s`` for the encoded request of any unary method."""
     request_type = _blocking_request_type(path)
     if request_type is None or len(data) > MAX_DECODED_BYTES:
         return 0.0
@@ -67,7 +68,7 @@ class LongCalls:
 
     @contextlib.contextmanager
     def counted(self, size: int) -> Iterator[None]:
-        """Counts a request of this size during the block. Raises ``Busy`` if it is long, and there is no room for it."""
+        """Counts a request of this size during the block. Raises ``Busy`` if it is large and there is no room for it."""
         size = size if size > USUAL_BYTES else 0
         if self.size + size > MAX_BYTES:
             raise Busy(f"too many calls with requests of over {USUAL_BYTES} bytes are waiting", retry_after_s=1.0)

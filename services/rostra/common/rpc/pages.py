@@ -1,7 +1,8 @@
-"""Lists that may be larger than a message: both sides of the fields ``paged``, ``after`` and ``next`` (docs/design/doors.md#long-lists).
+"""Pagination for lists that may be larger than a gRPC message: the server's and the client's side of the fields ``paged``, ``after`` and
+``next`` (docs/design/doors.md#long-lists).
 
-The size of a page is limited in bytes, since entries have very different sizes. The server keeps nothing between two pages: ``next`` has
-the key of the last entry. So any server can continue, and each page has the entries of the time when it was made.
+The size of a page is limited in bytes, since entries have very different sizes. The server keeps no state between pages: ``next`` holds the
+key of the last entry. So any server can continue a list, and each page reflects the time at which it was built.
 """
 
 from __future__ import annotations
@@ -18,16 +19,16 @@ from rostra.common.rpc.inprocess import MAX_RESPONSE_BYTES
 from rostra.errors import BadRequest, Unsupported
 
 PAGE_BYTES: Final = 128 * 1024
-"""Most bytes of a page or part, unless it has only one entry. A page takes some milliseconds."""
+"""The maximum size of a page or stream part, unless it has only one entry. Building a page takes some milliseconds."""
 CLIENT_BYTES: Final = 4 << 20
 """The largest message that gRPC clients take by default."""
 RAISED_BYTES: Final = MAX_RESPONSE_BYTES
-"""The largest message that a listener sends. Lists that version 0.4 sent up to this size keep it, for clients that have raised their
-limit."""
+"""The largest message that a listener sends. Lists that version 0.4 sent up to this size still have this limit, for clients that have
+raised their own."""
 OTHER_FIELDS_BYTES: Final = 1024
 """The room for the other fields of a response."""
 CHUNK: Final = 16
-"""Entries that are taken from a table at once."""
+"""How many entries are fetched from a table in one batch."""
 
 ASK_FOR_PAGES: Final = 'set "paged", and request each further page with "after"'
 
@@ -38,7 +39,7 @@ M = TypeVar("M", bound=Message)
 
 
 class Page:
-    """Fills the repeated fields of one answer. Without ``paged``, it takes all entries, or raises ``Unsupported`` with ``advice`` if they
+    """Fills the repeated fields of one response. Without ``paged``, it takes all entries, or raises ``Unsupported`` with ``advice`` if they
     need more than ``max_bytes``."""
 
     def __init__(self, *, paged: bool, max_bytes: int = CLIENT_BYTES, advice: str = ASK_FOR_PAGES) -> None:
@@ -49,10 +50,11 @@ class Page:
         self._size = 0
         self._last: PageKey | None = None
         self.next = ""
-        """Where the next page begins; empty if nothing follows. It names an entry of this page, so it tells nothing of hidden ones."""
+        """The cursor for the next page, or empty if nothing follows. It names an entry of this page, so it reveals nothing about hidden
+        entries."""
 
     def count(self, message: Message) -> None:
-        """Counts a field that every page has."""
+        """Counts the size of a field that every page has."""
         self._size += size_in_list(message)
 
     def add(self, field: MutableSequence[M], key: PageKey, message: M) -> bool:
@@ -94,8 +96,8 @@ class Page:
         convert: Callable[[R], M | None],
         time_slice: TimeSlice | None = None,
     ) -> None:
-        """Adds entries until the page is full, in slices. They come in order of key. An entry is left out if its record is None, or if
-        ``convert`` returns None."""
+        """Adds entries until the page is full, yielding to the event loop between time slices. They must be sorted by key. An entry is left
+        out if its record is None, or if ``convert`` returns None."""
         if self.next:
             return
         async for key, record in in_slices(entries, time_slice):
@@ -104,7 +106,7 @@ class Page:
                 return
 
     def _place(self, key: PageKey) -> str:
-        """The key itself: in the lists that had pages in version 0.4, callers pass a name or an ID."""
+        """Returns the key itself as the cursor, because callers of the lists that had pages in version 0.4 pass a name or an ID."""
         assert isinstance(key, str)
         return key
 
@@ -118,8 +120,11 @@ class PagedRequest(Protocol):
 
 
 class NamedPage(Page):
-    """The page that a request asks for, of the list ``name`` whose keys have ``parts`` parts. ``next`` has that name. Any other ``after``
-    raises ``BadRequest``, because a list that begins at a wrong place would look complete."""
+    """A page whose cursor includes the name of its list, so that a cursor from another list is detected.
+
+    The keys of the list ``name`` have ``parts`` components. An ``after`` that is no cursor of this list raises ``BadRequest``, because a
+    list that starts at the wrong position would look complete.
+    """
 
     def __init__(
         self, request: PagedRequest, name: str, *, parts: int = 1, max_bytes: int = CLIENT_BYTES, advice: str = ASK_FOR_PAGES
@@ -130,7 +135,7 @@ class NamedPage(Page):
         self._name = name
         self.is_whole = not request.paged
         self.after = self._key_in(request.after, parts) if request.after else ("",) * parts
-        """The key behind which the page begins. That of the first page sorts before all others."""
+        """The key after which the page starts. For the first page, it sorts before all keys."""
 
     def _key_in(self, after: str, parts: int) -> tuple[str, ...]:
         with suppress(msgspec.DecodeError):
@@ -144,7 +149,7 @@ class NamedPage(Page):
 
 
 def first_page(field: MutableSequence[M], messages: Iterable[M], key: Callable[[M], str], *, paged: bool) -> str:
-    """Fills ``field`` in one step, for the lists that an agent has of its own node and pool. Returns ``next``."""
+    """Fills ``field`` without yielding to the event loop, for the lists that an agent has of its own node and pool. Returns ``next``."""
     page = Page(paged=paged, max_bytes=RAISED_BYTES)
     for message in messages:
         if not page.add(field, key(message), message):
@@ -153,21 +158,22 @@ def first_page(field: MutableSequence[M], messages: Iterable[M], key: Callable[[
 
 
 def size_in_list(message: Message) -> int:
-    """The bytes of a message in a repeated field, with its tag and its length."""
+    """Returns the bytes of a message in a repeated field, with its tag and its length."""
     size = message.ByteSize()
     return 2 + size.bit_length() // 7 + size
 
 
 def entries_behind(behind: Callable[[K], Sequence[tuple[K, R]]], after: K) -> Iterator[tuple[K, R]]:
-    """All keys and records behind the key ``after``. ``behind`` returns the next few, so their table may change in between."""
+    """Yields all keys and records after the key ``after``. ``behind`` returns a few at a time, so the table may change between its
+    calls."""
     while chunk := behind(after):
         yield from chunk
         after = chunk[-1][0]
 
 
 async def all_pages(ask: Callable[[str], Awaitable[Any]], last: Callable[[Any], str] | None = None) -> AsyncIterator[Any]:
-    """Yields the responses of ``ask(after)`` until the last page. ``last`` is for lists in which version 0.4 sets only ``more``: it returns
-    the name of the last entry of a response."""
+    """Yields the responses of ``ask``, which takes the cursor, until the last page. ``last`` is for lists in which version 0.4 sets only
+    ``more``: it returns the name of the last entry of a response."""
     after = ""
     while True:
         response = await ask(after)

@@ -1,7 +1,7 @@
 """Finds the field of a gRPC request that an error is about.
 
-HTTP and gRPC share their rules, which name fields as the HTTP API does: ``Service.Port``. ``google.rpc.BadRequest`` needs a path in the
-request: ``registration.service.port``.
+HTTP and gRPC share their validation rules, which name fields as the HTTP API does: ``Service.Port``. ``google.rpc.BadRequest`` needs a path
+in the request: ``registration.service.port``.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _OTHER_NAMES: Final = {
     "revive-policy": ("revived.policies",),
     "revive-role": ("revived.roles",),
 }
-"""Names that differ by more than their spelling."""
+"""HTTP field names whose gRPC names differ by more than spelling."""
 _MAX_PARTS: Final = 8
 _PART: Final = re.compile(r"(\w*)(?:\[([0-9]{1,9})\])?")
 _SPELLING: Final = re.compile(r"_(ms|ns|json)$|_|(?<=^check)s$")
@@ -44,12 +44,15 @@ _Path: TypeAlias = tuple[Any, ...]
 
 
 def request_field(method: str, request: Any, field: str) -> str:
-    """Returns the path of the field in a request of the method, or "" if there is no such field. The path ends at a map, at a text in JSON,
-    and at a list if the item is unknown. ``request`` decides between fields of the same name, if it is a decoded message."""
+    """Returns the path of the field in a request of the method, or an empty string if there is no such field.
+
+    The path stops at a map, at a JSON string, and at a list if the item is unknown. If ``request`` is a decoded message, its content
+    decides between fields of the same name.
+    """
     try:
         kind = descriptor_pool.Default().FindMethodByName(method).input_type
     except KeyError:
-        return field  # xDS has no description, and no rule in common with HTTP
+        return field  # xDS has no descriptor, and shares no validation rule with HTTP
     if getattr(request, "DESCRIPTOR", None) is not kind:
         request = message_factory.GetMessageClass(kind)()
     parts = field.split(".", _MAX_PARTS)[:_MAX_PARTS]
@@ -63,8 +66,10 @@ def request_field(method: str, request: Any, field: str) -> str:
 
 
 def _matches(request: Any, name: str) -> Iterator[tuple[tuple[int, int], str]]:
-    """Each path that has the parts of the name in their order, and ends with the last. The best has the lowest rank: it passes through the
-    fewest absent messages, and then has the fewest other fields."""
+    """Yields a rank and the text of each path that contains the parts of the name in order, and ends with the last part.
+
+    The best match has the lowest rank: it passes through the fewest absent messages, and then has the fewest other fields.
+    """
     parts = [(_plain(found[1]), found[2]) for part in name.split(".") if (found := _PART.match(part))]
     for names, path in _paths(request.DESCRIPTOR):
         outer = iter(names[:-1])
@@ -74,7 +79,7 @@ def _matches(request: Any, name: str) -> Iterator[tuple[tuple[int, int], str]]:
 
 
 def _follow(message: Any, path: _Path, indexes: Sequence[str | None]) -> tuple[int, str]:
-    """The number of absent messages on the path, and its text."""
+    """Returns the number of absent messages on the path, and the path as text."""
     absent, names = 0, []
     for field, index in zip(path, indexes, strict=True):
         names.append(field.name)
@@ -98,7 +103,7 @@ def _follow(message: Any, path: _Path, indexes: Sequence[str | None]) -> tuple[i
 
 @cache
 def _paths(kind: Any) -> Sequence[tuple[tuple[str, ...], _Path]]:
-    """All paths in a type of message, each with its plain names."""
+    """Returns all field paths of a message type, each with its normalized names."""
     paths: list[_Path] = [(field,) for field in kind.fields]
     for path in paths:  # the list grows meanwhile
         if path[-1].message_type is not None and not _is_map(path[-1]):
@@ -111,5 +116,5 @@ def _is_map(field: Any) -> bool:
 
 
 def _plain(name: str) -> str:
-    """A name without case, underscores and unit. HTTP's ``Check`` is an item of ``checks``."""
+    """Returns the name in lower case, without underscores and unit suffix. HTTP's ``Check`` is an item of ``checks``."""
     return _SPELLING.sub("", name.lower())

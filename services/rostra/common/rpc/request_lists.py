@@ -1,4 +1,5 @@
-"""Counts the lists and maps in a gRPC request, by the description of its type (``rostra.common.model.list_limits``)."""
+"""Limits the number of items in the lists and maps of a gRPC request, by walking its protobuf descriptor. The limits are in
+``rostra.common.model.list_limits``."""
 
 from __future__ import annotations
 
@@ -14,24 +15,26 @@ NOT_COUNTED: Final = (
     # Between servers. Their messages carry the log, which is never refused.
     "rostra.v1.RaftService.",
     "rostra.v1.ConsensusService.",
-    # Batches of many clients' requests, which must not wait or fail together. These methods count for themselves.
+    # Batches of many clients' requests, which must not wait or fail together. These methods apply the limits themselves.
     "rostra.v1.AgentlessService.ReportReplica",
     "rostra.v1.BatchService.",
     "rostra.v1.CatalogStreamService.Write",
     "rostra.v1.KeyValueService.GetKeys",
     "rostra.v1.SessionService.RenewSessions",
-    # Takes bytes. It counts for itself.
+    # Receives raw bytes, and applies the limits itself.
     "envoy.service.discovery.",
 )
-"""Prefixes of the full names of methods."""
+"""The prefixes of the full names of methods whose requests are not counted here."""
 LOWER_LIMITS: Final = {"rostra.v1.RegisterServiceRequest.checks": MAX_LOCAL_CHECKS + 1}
-"""Over HTTP, the field ``Check`` comes on top of ``Checks``."""
+"""Fields with a lower limit than ``MAX_ITEMS``. One more check is allowed, because HTTP has the field ``Check`` in addition to
+``Checks``."""
 LONG_WRITE_BYTES: Final = 16 * 1024
-"""The writes behind a long one wait too, so usual registrations stay below this."""
+"""The size above which a write waits for a time slice. The writes behind it wait too, so the limit is above the size of usual
+registrations."""
 
 
 class _Field(NamedTuple):
-    """A list or map with its ``limit``, or a single message (limit 0). ``has_lists``: whether its messages can have lists."""
+    """A list or map with its ``limit``, or a single message (limit 0). ``has_lists`` is whether its messages can have lists."""
 
     name: str
     limit: int
@@ -40,7 +43,7 @@ class _Field(NamedTuple):
 
 
 def has_counted_lists(method: str, example: Message) -> bool:
-    """Whether the requests of a method are counted. ``example`` is any of them."""
+    """Whether the requests of a method are counted. ``example`` is any request of that method."""
     return not method.startswith(NOT_COUNTED) and _has_lists(example.DESCRIPTOR)
 
 
@@ -51,7 +54,8 @@ def count_lists(request: Message) -> None:
 
 
 def is_long_write(write: Any) -> bool:
-    """Whether a write of the Write stream may take so long to convert that it must wait for its turn (``time_slices``)."""
+    """Whether a write of the Write stream may take so long to convert that it must wait for a time slice of the event loop
+    (``time_slices``)."""
     return not write.command.HasField("key") and write.ByteSize() > LONG_WRITE_BYTES
 
 
@@ -68,7 +72,7 @@ def _count(message: Any, path: str, count: Count) -> None:
 
 @cache
 def _fields(kind: Any) -> tuple[_Field, ...]:
-    """The fields of a type of message that are lists or can contain some."""
+    """Returns the fields of a type of message that are lists or can contain some."""
     found = []
     for field in kind.fields:
         inner = field.message_type

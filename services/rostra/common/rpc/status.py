@@ -1,7 +1,7 @@
-"""The table that maps errors to gRPC status codes and HTTP codes, and the conversion back to errors.
+"""Converts ``rostra.errors`` to gRPC status codes and HTTP codes, and gRPC failures back to errors.
 
-A call returns an error as a status code, with the text as details and an ``ErrorDetail`` in the trailing metadata. So a client raises the
-same error as the server. Within a stream, the ``ErrorDetail`` is part of the message. Libraries of other languages read the same
+A failed call carries a status code, the error's text as details, and an ``ErrorDetail`` in the trailing metadata, so that a client can
+raise the same error as the server. Within a stream, the ``ErrorDetail`` is part of the message. Libraries of other languages read the same
 facts from the standard trailer.
 """
 
@@ -26,16 +26,16 @@ DETAIL_KEY: Final = "rostra-error-bin"
 STANDARD_KEY: Final = "grpc-status-details-bin"
 REASON_KEY: Final = "google.rpc.errorinfo-bin"
 MAX_TEXT_BYTES: Final = 800
-"""A client drops the whole status if the trailers exceed 8 KiB. They have the text four times: percent-encoded, and three times in
-base64."""
+"""The longest error text for other clients. A client drops the whole status if the trailers exceed 8 KiB, and they contain the text four
+times: once percent-encoded, and three times in base64."""
 MAX_NAME_BYTES: Final = 128
 MAX_TRIED: Final = 16
 OWN_USER_AGENT: Final = "rostra-role"
-"""Marks the channels between rostra's processes. They take longer trailers, so that the HTTP API can show the whole text."""
+"""Marks the channels between rostra's processes. They accept longer trailers, so that the HTTP API can show the whole text."""
 MAX_OWN_TEXT_BYTES: Final = 2 << 20
 
 CALL_FAILURES: Final = (aio.AioRpcError, aio.UsageError, asyncio.CancelledError)
-"""What gRPC raises for a call."""
+"""The exceptions that gRPC raises for a failed call."""
 
 T = TypeVar("T")
 
@@ -74,10 +74,11 @@ _NOT_REACHED: Final = re.compile(
     r"failed to connect to all addresses; last error: \w+: (?:ipv[46]:)?(?P<where>\S+): (?:.*(?:error|remote host): (?=[^:]+$))?(?P<why>.+)"
 )
 NO_RESPONSE: Final = "the server did not answer in time (i/o timeout)"
-"""Clients of Consul know "i/o timeout" and "connection reset": the request may have been done, and they repeat it if that is harmless."""
+"""The text of a timeout. Consul's clients recognize "i/o timeout" and "connection reset": the request may have been applied, and they retry
+it if that is harmless."""
 
 _TOO_LARGE: Final = re.compile(r"larger than max \((\d+) vs\. (?:1048576|4194304)\)")
-"""With the limits of version 0.2."""
+"""Matches gRPC's error for a message over one of the size limits of version 0.2."""
 
 _FROM_STATUS: Final[dict[grpc.StatusCode, type[errors.RostraError]]] = {
     grpc.StatusCode.INVALID_ARGUMENT: errors.BadRequest,
@@ -93,18 +94,18 @@ _FROM_STATUS: Final[dict[grpc.StatusCode, type[errors.RostraError]]] = {
 
 
 def grpc_status(error: errors.RostraError) -> grpc.StatusCode:
-    """The status code of the error's class, or of its nearest base class in the table."""
+    """Returns the status code of the error's class, or of its nearest base class in the table."""
     return next(_TABLE[kind][0] for kind in type(error).__mro__ if kind in _TABLE)
 
 
 def http_status(error: errors.RostraError) -> int:
-    """The HTTP code of the error's class, or of its nearest base class in the table. Like Consul, it is 500 for most errors that the caller
-    did not cause."""
+    """Returns the HTTP code of the error's class, or of its nearest base class in the table. Like Consul, it is 500 for most errors that
+    the caller did not cause."""
     return next(_TABLE[kind][1] for kind in type(error).__mro__ if kind in _TABLE)
 
 
 def detail_from_error(error: errors.RostraError) -> common_pb2.ErrorDetail:
-    """The data of the error as a protobuf message."""
+    """Returns the data of the error as a protobuf message."""
     return common_pb2.ErrorDetail(
         kind=_kind_of(error),
         message=str(error),
@@ -116,7 +117,7 @@ def detail_from_error(error: errors.RostraError) -> common_pb2.ErrorDetail:
 
 
 async def end_call(context: Any, code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> None:
-    """Ends a call with a status that its client can receive, however long the text is."""
+    """Aborts a call with a status that its client can receive, however long the text is."""
     is_own = getattr(context, "takes_long_errors", False) or any(
         key == "user-agent" and value.startswith(OWN_USER_AGENT) for key, value in context.invocation_metadata() or ()
     )
@@ -131,7 +132,8 @@ async def end_call(context: Any, code: grpc.StatusCode, text: str, trailers: Ite
 
 
 def with_standard_details(code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> tuple[tuple[str, Any], ...]:
-    """The trailers of a failed call, with ``google.rpc.BadRequest`` or ``RetryInfo`` if their ``ErrorDetail`` has a field or a delay."""
+    """Returns the trailers of a failed call, with ``google.rpc.BadRequest`` or ``RetryInfo`` if their ``ErrorDetail`` has a field or a
+    delay."""
     found, status = dict(trailers), Status(code=code.value[0], message=text)
     detail = _detail_in(found)
     if field := detail.request_field if detail.HasField("request_field") else detail.field:
@@ -147,7 +149,7 @@ def with_standard_details(code: grpc.StatusCode, text: str, trailers: Iterable[t
 
 
 def error_from_detail(detail: common_pb2.ErrorDetail) -> errors.RostraError:
-    """The error that the message describes. An unknown kind becomes ``Unavailable`` with the same text."""
+    """Returns the error that the message describes. An unknown kind becomes ``Unavailable`` with the same text."""
     match detail.kind:
         case "BadRequest" | "ConfigError" | "BadSnapshot":
             return errors.BadRequest(detail.message, field=detail.field)
@@ -171,7 +173,7 @@ def error_from_detail(detail: common_pb2.ErrorDetail) -> errors.RostraError:
             return errors.NoLeader(detail.message)
         case "NoServers":
             return errors.NoServers(detail.tried)
-        case "Timeout" if detail.message == "Deadline Exceeded":  # an older server passes gRPC's text on
+        case "Timeout" if detail.message == "Deadline Exceeded":  # an older server forwards gRPC's text
             return errors.Timeout(NO_RESPONSE)
         case "PermissionDenied" | "NotFound" | "NoPath" | "NotReady" | "Refused" | "UnknownOutcome" | "Resync" | "Timeout" | "Unsupported":
             kind: type[errors.RostraError] = getattr(errors, detail.kind)
@@ -190,27 +192,29 @@ def error_from_rpc(error: aio.AioRpcError) -> errors.RostraError:
 
 
 def rpc_from_error(error: errors.RostraError) -> aio.AioRpcError:
-    """The error of a call that a server has ended with ``error``."""
+    """Returns the ``AioRpcError`` that a client would get if a server failed the call with ``error``."""
     detail = aio.Metadata((DETAIL_KEY, detail_from_error(error).SerializeToString()))
     return aio.AioRpcError(grpc_status(error), aio.Metadata(), detail, str(error))
 
 
 def drop_tracebacks(error: BaseException | None) -> None:
     """Releases the frames of an error and of its causes. Before Python 3.13, ``traceback.clear_frames`` would also close a suspended
-    coroutine of another task that has passed the error on."""
+    coroutine of another task that has propagated the error."""
     while error is not None and error.__traceback__ is not None:
         error.__traceback__ = None
         error = error.__cause__ or error.__context__
 
 
 def was_not_begun(error: aio.AioRpcError) -> bool:
-    """Whether the call has reached no method: there was no connection, or it arrived while the listener was closing. gRPC cancels such
-    calls. Those that have begun, and that a listener ends when it closes, get ``UNAVAILABLE``."""
+    """Whether the call never reached a method: there was no connection, or it arrived while the listener was closing.
+
+    gRPC cancels calls that arrive during the close. Calls that had started, and that the closing listener aborts, get ``UNAVAILABLE``.
+    """
     return error.code() is grpc.StatusCode.CANCELLED or isinstance(error_from_rpc(error), errors.NotConnected)
 
 
 def error_from_failure(failure: BaseException) -> BaseException:
-    """Converts one of ``CALL_FAILURES`` to a ``RostraError``, unless the present task is being cancelled."""
+    """Converts one of ``CALL_FAILURES`` to a ``RostraError``, unless the current task is being cancelled."""
     if isinstance(failure, aio.AioRpcError):
         return error_from_rpc(failure)
     if isinstance(failure, aio.UsageError):
@@ -229,8 +233,8 @@ def readable(response: T | None) -> T:
 
 
 def _with_reason(code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> tuple[tuple[str, Any], ...]:
-    """Adds ``google.rpc.ErrorInfo`` as a trailer, and as the standard detail if there is none yet. Programs written for version 0.6 rely
-    on ``BadRequest`` or ``RetryInfo`` being the only detail."""
+    """Adds ``google.rpc.ErrorInfo`` as a trailer, and as the standard detail if there is none yet. Applications written for version 0.6
+    rely on ``BadRequest`` or ``RetryInfo`` being the only detail."""
     found = dict(trailers)
     if REASON_KEY not in found:
         found[REASON_KEY] = ErrorInfo(reason=reason_of(code, text, _detail_in(found).kind), domain=DOMAIN).SerializeToString()
@@ -241,7 +245,7 @@ def _with_reason(code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str,
 
 
 def _detail_in(trailers: dict[str, Any]) -> common_pb2.ErrorDetail:
-    """Returns an empty message if the trailer is missing or malformed."""
+    """Returns the ``ErrorDetail`` in the trailers, or an empty one if it is missing or malformed."""
     try:
         return common_pb2.ErrorDetail.FromString(trailers.get(DETAIL_KEY, b""))
     except DecodeError:
@@ -249,12 +253,12 @@ def _detail_in(trailers: dict[str, Any]) -> common_pb2.ErrorDetail:
 
 
 def _kind_of(error: errors.RostraError) -> str:
-    """The name of the nearest class that receivers know. ``BadSnapshot`` is matched by name, so that no backup code is imported."""
+    """Returns the name of the nearest class that receivers know. ``BadSnapshot`` is matched by name, so that no backup code is imported."""
     return next(kind.__name__ for kind in type(error).__mro__ if kind in _KINDS or kind.__name__ == "BadSnapshot")
 
 
 def _fitted(key: str, value: Any, *, is_own: bool) -> tuple[str, Any]:
-    """The trailer, with shorter texts if it is an ``ErrorDetail``."""
+    """Returns the trailer, with shorter texts if it is an ``ErrorDetail``."""
     if key != DETAIL_KEY:
         return key, value
     try:
@@ -262,14 +266,14 @@ def _fitted(key: str, value: Any, *, is_own: bool) -> tuple[str, Any]:
     except DecodeError:
         return key, value
     detail.message = _shortened(detail.message, MAX_OWN_TEXT_BYTES if is_own else MAX_TEXT_BYTES)
-    detail.field = _shortened(detail.field, MAX_NAME_BYTES)  # it may have the key of a map
+    detail.field = _shortened(detail.field, MAX_NAME_BYTES)  # it may contain a map key
     if not is_own:
         detail.tried[:] = [_shortened(address, MAX_NAME_BYTES) for address in detail.tried[:MAX_TRIED]]
     return key, detail.SerializeToString()
 
 
 def _shortened(text: str, max_bytes: int) -> str:
-    """Leaves out the middle of a longer text. That is usually a quoted value, and the reason follows it."""
+    """Cuts out the middle of a text that is too long. The middle is usually a quoted value, and the reason follows it."""
     data, gap = text.encode(), b"[...]"
     if len(data) <= max_bytes:
         return text
@@ -278,7 +282,8 @@ def _shortened(text: str, max_bytes: int) -> str:
 
 
 def _error_from_status(code: grpc.StatusCode, details: str) -> errors.RostraError:
-    """The error for a status without an ``ErrorDetail``. Most are made by gRPC itself, whose texts mean little to a user."""
+    """Returns the error for a status without an ``ErrorDetail``. Most such statuses come from gRPC itself, whose texts mean little to a
+    user."""
     if (found := _NOT_REACHED.search(details)) is not None:
         return errors.NotConnected(found["where"], found["why"])
     kind = _FROM_STATUS.get(code, errors.Unavailable)

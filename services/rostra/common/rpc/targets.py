@@ -15,13 +15,15 @@ from rostra.errors import RostraError
 
 UNIX: Final = "unix:"
 _ESCAPES: Final = str.maketrans({"%": "%25", "#": "%23", "?": "%3F"})
-ANY_IPV4: Final = "0.0.0.0"  # noqa: S104 - looked for, not listened on
+ANY_IPV4: Final = "0.0.0.0"  # noqa: S104 - only compared
 
 
 def to_grpc(address: str) -> str:
-    """Returns ``HOST:PORT`` unchanged. For gRPC, the path of ``unix:PATH`` is part of a URI (its doc/naming.md; RFC 3986), so special
-    characters are escaped. Escaping does not work for a comma, which separates paths. In that case a file descriptor of this process
-    replaces the directory."""
+    """Returns an address in gRPC's form. ``HOST:PORT`` is unchanged.
+
+    For gRPC, the path of ``unix:PATH`` is part of a URI (its doc/naming.md; RFC 3986), so special characters are escaped. Escaping does not
+    work for a comma, which separates paths. In that case the directory is replaced by its ``/proc/self/fd`` path.
+    """
     if not address.startswith(UNIX):
         return address
     directory, name = os.path.split(address.removeprefix(UNIX))
@@ -34,12 +36,13 @@ def to_grpc(address: str) -> str:
 
 
 def to_target(address: str) -> str:
-    """As ``to_grpc``, for a channel. A name gets a scheme, because gRPC would read a host such as ``dns`` as one."""
+    """Returns the target for a channel, like ``to_grpc``. A host name gets the scheme ``dns``, because gRPC would take a host such as
+    ``dns`` for a scheme."""
     return f"dns:///{address}" if host_name(address) and "/" not in address else to_grpc(address)
 
 
 def host_name(address: str) -> str:
-    """Returns the host of ``HOST:PORT`` if it is a name, and an empty text for an IP address or a unix socket."""
+    """Returns the host of ``HOST:PORT`` if it is a name, and an empty string for an IP address or a unix socket."""
     host = "" if address.startswith(UNIX) else address.rpartition(":")[0].strip("[]")
     try:
         ip_address(host)
@@ -50,14 +53,17 @@ def host_name(address: str) -> str:
 
 @cache
 def _descriptor(directory: str) -> int:
-    """A descriptor of the directory. It stays open while the process runs, since gRPC may reconnect at any time."""
+    """Returns a descriptor of the directory. It stays open while the process runs, since gRPC may reconnect at any time."""
     return os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
 
 
 @contextlib.contextmanager
 def only_its_family(address: str) -> Iterator[None]:
-    """Use this while gRPC binds ``0.0.0.0:PORT``, so that it does not bind the IPv6 port too. gRPC treats 0.0.0.0 as all addresses of both
-    families. It tries IPv6 first, and uses only IPv4 if that fails."""
+    """Keeps gRPC from also binding the IPv6 port while it binds ``0.0.0.0:PORT`` within the block.
+
+    gRPC treats 0.0.0.0 as all addresses of both families. It tries IPv6 first, and uses only IPv4 if that fails, so this function occupies
+    the IPv6 port meanwhile.
+    """
     host, _, port = address.rpartition(":")
     with contextlib.ExitStack() as held:
         if host == ANY_IPV4 and port != "0":

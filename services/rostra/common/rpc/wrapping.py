@@ -1,4 +1,5 @@
-"""Parts for rules that a listener puts in front of its methods: a handler with other behaviour, and a stream that such a rule can end."""
+"""Helpers for the checks that a listener puts in front of its gRPC methods: replacing a handler's function, and aborting a call or a
+running stream."""
 
 from __future__ import annotations
 
@@ -17,13 +18,12 @@ _END: Final = object()
 
 
 def behaviour_of(handler: Any) -> Any:
-    """The function that answers the calls of a method."""
+    """Returns the function that handles a method's calls."""
     return handler.unary_unary or handler.unary_stream or handler.stream_stream
 
 
 def with_behaviour(handler: Any, unary: Any, stream: Any, *, takes_bytes: bool = False) -> grpc.RpcMethodHandler[Any, Any]:
-    """A handler of the same kind, for which ``unary`` or ``stream`` answers. With ``takes_bytes``, they get requests that are not
-    decoded."""
+    """Returns a handler of the same kind that calls ``unary`` or ``stream`` instead. With ``takes_bytes``, they get undecoded requests."""
     serde = (None if takes_bytes else handler.request_deserializer, handler.response_serializer)
     if handler.unary_unary:
         return grpc.unary_unary_rpc_method_handler(unary, *serde)
@@ -33,7 +33,7 @@ def with_behaviour(handler: Any, unary: Any, stream: Any, *, takes_bytes: bool =
 
 
 async def refuse(path: str, error: Exception, context: Any) -> None:
-    """Ends a call of the method at ``path`` with the error."""
+    """Aborts a call of the method at ``path`` with the error."""
     _, service, method = path.split("/")
     await abort(service, method, error, context)
 
@@ -41,10 +41,12 @@ async def refuse(path: str, error: Exception, context: Any) -> None:
 async def until_refused(
     path: str, messages: AsyncGenerator[Any, None], refusal: asyncio.Future[RostraError], context: Any
 ) -> AsyncGenerator[Any, None]:
-    """Yields ``messages``. When ``refusal`` gets a result, they end as if the client had left, and the call ends with that error.
+    """Yields ``messages`` until ``refusal`` gets a result. Then closes the generator as if the client had left, and aborts the call with
+    that error.
 
-    They run in a task of their own, so that they also end while the client does not read. That task does not run ahead: an error of the
-    method must not overtake its last message."""
+    The generator runs in its own task, so that it can be closed even while the client does not read. That task does not run ahead, because
+    an error of the method must not overtake its last message.
+    """
     handed: asyncio.Queue[Any] = asyncio.Queue(2)
 
     async def hand_over() -> None:

@@ -4,15 +4,15 @@
 ``log_queue``         the bounded queue between the log and its outputs
 ``frequent``          events that a busy process logs for each request
 ``dns_names``         warnings about services that DNS cannot find
-``metrics``           the numbers of the roles as Prometheus metrics
+``metrics``           exports the roles' statistics as Prometheus metrics
 ``consul_names``      metrics under Consul's names
 ``text_format``       writes metrics in Prometheus' text format
-``statsd``            sends these to statsd and DogStatsD
+``statsd``            sends metrics to statsd and DogStatsD
 ``runtime``           metrics of the process itself
 ``disk``              metrics of the data directory's file system
 ``report``            writes all metrics to the log on SIGUSR1
 ``garbage``           schedules garbage collections
-``refusals``          logs what access control would refuse, while it only reports
-``troubles``          lasting conditions that make answers wrong, for ``rostra status``
-``certificate_tags``  the gossip tags that report certificates which end soon
+``refusals``          logs what access control would refuse, in report mode
+``troubles``          persistent problems that make responses wrong, for ``rostra status``
+``certificate_tags``  the gossip tags that report certificates which expire soon
 """

@@ -1,7 +1,8 @@
-"""The gossip tags with which a node tells the others that one of its certificates ends soon.
+"""The gossip tags with which a node announces that one of its certificates expires soon.
 
-Each process of a node has a tag of its own, because each loads its own files: ``cert_gateway=1790000000:https`` has the first role of the
-process, the end in seconds since 1970, and the use of the certificate. A process without such a certificate has no tag.
+Each process of a node has its own tag, because each loads its own files. In ``cert_gateway=1790000000:https``, the name has the process's
+first role, and the value has the expiry time in seconds since 1970 and the certificate's use. A process without such a certificate has no
+tag.
 """
 
 from __future__ import annotations
@@ -12,15 +13,15 @@ from typing import Final, NamedTuple
 
 PREFIX: Final = "cert_"
 RENEWS_TAG: Final = "cert_renews"
-"""The use of an ending certificate that the node renews by itself. It may stay after the renewal."""
+"""The tag that names the use of an expiring certificate that the node renews automatically. The tag may remain after the renewal."""
 FOR_CONSENSUS: Final = ("internal_rpc", "etcd")
-"""The uses without which a server cannot take part in the cluster."""
+"""The certificate uses without which a server cannot take part in the cluster."""
 _VALUE: Final = re.compile(r"([0-9]{1,12}):([a-z_]+)")
 _WITHOUT_TAGS: Final = ("0.1.", "0.2.")
 
 
 class Ending(NamedTuple):
-    """A certificate that ends soon, or has ended. ``use`` is ``internal_rpc``, ``https``, ``grpc`` or ``etcd``."""
+    """A certificate that expires soon, or has expired. ``use`` is ``internal_rpc``, ``https``, ``grpc`` or ``etcd``."""
 
     ends_s: int
     use: str
@@ -31,11 +32,11 @@ class Ending(NamedTuple):
 
 
 def endings_in(tags: Mapping[str, str]) -> list[Ending]:
-    """Returns what the tags of a member report, the earliest end first. Ignores values of another form."""
+    """Returns the certificates that a member's tags report, earliest expiry first. Ignores malformed values."""
     values = (_VALUE.fullmatch(value) for name, value in tags.items() if name.startswith(PREFIX))
     return sorted({Ending(int(value[1]), value[2]) for value in values if value})
 
 
 def reports_certificates(tags: Mapping[str, str]) -> bool:
-    """Whether the version of an agent has these tags. If not, their absence means nothing."""
+    """Whether the agent's version sets these tags. If not, their absence means nothing."""
     return not tags.get("build", "").startswith(_WITHOUT_TAGS)

@@ -1,4 +1,8 @@
-"""The trouble ``clock_off``: this node's wall clock differs from that of the servers (docs/design/consensus.md#time)."""
+"""Detects that this node's wall clock differs from the servers' clocks, and reports it as the trouble ``clock_off``
+(docs/design/consensus.md#time).
+
+A trouble is a persistent problem that ``rostra status`` shows.
+"""
 
 from __future__ import annotations
 
@@ -11,21 +15,22 @@ from rostra.common.text.durations import format_duration
 
 KIND: Final = "clock_off"
 BOUND_S: Final = 10.0
-"""Clocks that differ by more are reported."""
+"""The largest clock difference that is not reported."""
 SERVER_PATIENCE_S: Final = 5.0
 CLIENT_PATIENCE_S: Final = 10.0
-"""A difference must last this long, because a late message looks like a wrong clock. A server finds its own fault before its clients do."""
+"""How long a difference must last to be reported, because a late message resembles a wrong clock. The time is shorter for a server, so that
+it finds its own fault before its clients do."""
 
 
 class ClockCheck:
-    """Reports and ends the trouble."""
+    """Reports the trouble once the difference has lasted ``patience_s``, and clears it when the clock is correct again."""
 
     def __init__(self, patience_s: float) -> None:
         self._patience_s = patience_s
         self._differs_since = math.inf
 
     def compare(self, lead_s: float | None, now: float) -> None:
-        """Takes a new measure of how far this node's clock is ahead. None: there is none."""
+        """Processes a measurement of how far this node's clock is ahead. None means that there is no measurement."""
         if lead_s is None:
             return
         if abs(lead_s) <= BOUND_S:
@@ -37,12 +42,12 @@ class ClockCheck:
             troubles.report(KIND, f"This node's clock is {amount}; the limit is {BOUND_S:g}s.", source=self)
 
     def end(self) -> None:
-        """Forgets the difference."""
+        """Forgets the difference, and clears the trouble."""
         if self._differs_since != math.inf:
             self._differs_since = math.inf
             troubles.clear(KIND, source=self)
 
 
 def clock_for_clients_ms() -> int:
-    """The wall clock of this server. 0 while it is known to be wrong, so that its clients do not take the blame."""
+    """Returns this server's wall clock, or 0 while it is known to be wrong, so that its clients do not report their own clocks as wrong."""
     return 0 if any(each.kind == KIND for each in troubles.present()) else time.time_ns() // 10**6

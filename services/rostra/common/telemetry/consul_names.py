@@ -1,5 +1,5 @@
 """Metrics under Consul's names, for existing dashboards and alerts (https://developer.hashicorp.com/consul/docs/reference/agent/telemetry):
-counters, gauges, and durations in milliseconds with quantiles. Every form in which they are shown is made from ``readings``.
+counters, gauges, and durations in milliseconds with quantiles. Every output format is built from ``readings``.
 """
 
 from __future__ import annotations
@@ -37,12 +37,14 @@ class MetricKind(Enum):
 
 
 _TYPES: Final = {MetricKind.COUNTER: "unknown", MetricKind.GAUGE: "gauge", MetricKind.SAMPLE: "summary"}
-"""A counter of Prometheus would get the ending "_total", which Consul's names lack."""
+"""The Prometheus type of each kind. A Prometheus counter would get the suffix "_total", which Consul's names lack."""
 
 
 class Reading(Struct, frozen=True):
-    """One series. ``name`` has dots, and no prefix. Of a sample, ``value`` is the sum of all ``count`` values, and ``latest`` has the
-    last of them, the oldest first."""
+    """The current value of one series. ``name`` is dotted and has no prefix, and ``what`` is its description.
+
+    For a sample, ``value`` is the sum of all ``count`` values, and ``latest`` holds the most recent ones, oldest first.
+    """
 
     name: str
     kind: MetricKind
@@ -61,7 +63,7 @@ class _Samples:
 
 class ConsulMetrics:
     """A group of metrics. ``described`` maps each dotted name, without ``consul.``, to its type and description. A metric in ``labels``
-    has the labels named there, and is absent until it gets a value; the others begin with 0. May be used from any thread."""
+    has the labels named there, and is absent until it gets a value; the others start at 0. May be used from any thread."""
 
     def __init__(self, described: Mapping[str, tuple[MetricKind, str]], labels: Mapping[str, Sequence[str]] = {}) -> None:
         self.described = described
@@ -82,11 +84,12 @@ class ConsulMetrics:
         numbers[key] = numbers.get(key, 0.0) + by
 
     def set(self, name: str, value: float, **labels: str) -> None:
-        """Sets a gauge. NaN: the value is unknown."""
+        """Sets a gauge. NaN means that the value is unknown."""
         self._numbers[name][tuple(labels.items())] = value
 
     def watch(self, name: str, value: Callable[[], float | None], **labels: str) -> None:
-        """Sets a function that returns the value of a gauge or counter each time the metrics are read; None: it has no value."""
+        """Sets a function that returns the value of a gauge or counter each time the metrics are read. If it returns None, the series is
+        omitted."""
         self._watched.setdefault(name, {})[tuple(labels.items())] = value
 
     def observe(self, name: str, seconds: float, **labels: str) -> None:
@@ -115,25 +118,25 @@ class ConsulMetrics:
 
 
 GROUPS: Final[list[ConsulMetrics]] = []
-"""Those of the modules that this process has loaded."""
+"""The metric groups of all modules that this process has loaded."""
 _prefixes: tuple[str, ...] = (PREFIX,)
 _ONLY_OWN: Final = ContextVar("only own metrics", default=False)
-"""Spares the reading of the metrics with Consul's names. The registry itself cannot leave out a collector."""
+"""While True, the collector skips the metrics with Consul's names. The registry itself cannot leave out a collector."""
 
 
 def set_prefix(prefix: str) -> None:
-    """Shows each metric with this prefix too. It keeps the name with ``consul``, which it has had whatever the setting was."""
+    """Exports each metric under this prefix too. The name with the prefix ``consul`` always remains, whatever the setting."""
     global _prefixes
     _prefixes = tuple(dict.fromkeys((PREFIX, prefix)))
 
 
 def readings() -> list[Reading]:
-    """The series of this process."""
+    """Returns the series of this process."""
     return [reading for group in tuple(GROUPS) for reading in group.readings()]
 
 
 def named(some: Sequence[Reading]) -> Iterator[tuple[str, Reading]]:
-    """Each series with each of its whole names, such as ``consul.raft.commitTime``."""
+    """Yields each series once for each of its full names, such as ``consul.raft.commitTime``."""
     return ((f"{prefix}.{each.name}".removeprefix("."), each) for prefix in _prefixes for each in some)
 
 
@@ -142,7 +145,7 @@ def prometheus_name(dotted: str) -> str:
 
 
 def own_families() -> list[Metric]:
-    """The metrics of the process that have no name of Consul."""
+    """Returns the metrics of the process that have no name of Consul."""
     before = _ONLY_OWN.set(True)
     try:
         return list(REGISTRY.collect())
@@ -161,7 +164,7 @@ NO_OTHERS: Final = OtherMetrics()
 
 
 def exposition(others: OtherMetrics) -> bytes:
-    """All metrics of this process in Prometheus' text format, together with those of other processes."""
+    """Returns all metrics of this process in Prometheus' text format, together with those of other processes."""
     merged: dict[tuple[str, str], Metric] = {}
     for family in (*REGISTRY.collect(), *others.families, *_families(others.readings)):
         key = family.name, family.type

@@ -1,4 +1,4 @@
-"""Metrics of the file system that has the data directory. A request shows the last measurement, so it never waits for the disk."""
+"""Metrics of the file system that contains the data directory. A scrape returns the last measurement, so it never waits for the disk."""
 
 from __future__ import annotations
 
@@ -18,17 +18,18 @@ VALID_S: Final = 60.0
 """An older measurement counts as unknown."""
 
 _measured: dict[str, tuple[float, os.statvfs_result | None]] = {}
-"""The time and the result, by directory."""
+"""The time and the result of the last measurement, by directory."""
 
 
 def show_disk(directory: str) -> None:
+    """Measures a directory's file system, and starts exporting its gauges."""
     _measure(directory)
     FREE.labels(directory).set_function(partial(_bytes, directory, "f_bavail"))
     SIZE.labels(directory).set_function(partial(_bytes, directory, "f_blocks"))
 
 
 def measure_disks() -> None:
-    """Measures all directories that are shown. Call it in a thread."""
+    """Measures all directories whose gauges are exported. Call it in a thread."""
     for directory in list(_measured):
         _measure(directory)
 

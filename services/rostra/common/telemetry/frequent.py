@@ -1,6 +1,6 @@
-"""Events that a busy process logs for each request.
+"""Logs, at low cost, the debug events that a busy process emits for each request.
 
-A log record takes longer to make than many a response. Where the log is only text, all lines that are passed together share one record.
+Creating a log record takes longer than many responses do. If all outputs use the text format, the lines of one ``write`` share one record.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ class FrequentEvent:
         self._message = message
         self._fields = fields
         self.is_enabled = partial(log.isEnabledFor, logging.DEBUG)
-        """Whether the event is logged at present."""
+        """Whether the event is logged at the current log level."""
 
     def write(self, occurrences: Iterable[Sequence[object]], more: Iterable[Mapping[str, object]] = ()) -> None:
-        """Logs a line for each occurrence, which has the values of the fields. ``more`` has further fields for each."""
+        """Logs one line for each occurrence, which is a sequence of the fields' values. ``more`` has further fields for each occurrence."""
         if not self.is_enabled():
             return
         fields = (

@@ -1,7 +1,7 @@
 """Schedules garbage collections, so that cycles do not accumulate for months and a collection does not block the event loop.
 
 Python frees most objects immediately. Only reference cycles wait for the garbage collector, for example an error and its stack frames. By
-default, the interpreter starts full collections at any time. Measured: 40 ms of processor time for a catalog of 10,000 nodes, 200 ms for
+default, the interpreter starts full collections at any time. Measured: 40 ms of CPU time for a catalog of 10,000 nodes, 200 ms for
 50,000. So this module runs full collections while the process is idle. If one takes long, the surviving objects are excluded from later
 collections (``gc.freeze``), which then only check newer objects. Once an hour all objects are included again, because frozen ones may have
 become garbage. A process that is never idle also gets full collections, but less often; otherwise it would run out of memory.
@@ -19,10 +19,10 @@ ALL_S: Final = 3600.0
 PATIENCE: Final = 10
 """The factor by which the intervals of full collections are longer in a busy process."""
 IDLE: Final = 0.25
-"""A process that uses less than this fraction of one processor is idle."""
+"""A process that uses less than this fraction of one CPU is idle."""
 GROWTH: Final = 2
-"""The interpreter collects the middle generation once for every 40,000 new objects. After so many times a full collection is due: one
-for all objects of 20,000 new watches would take most of a second."""
+"""A full collection is due after the interpreter has collected the middle generation this many times, which it does once for every 40,000
+new objects. A single collection for all objects of 20,000 new watches would take most of a second."""
 LONG_S: Final = 0.01
 """After a longer collection, the surviving objects are frozen."""
 
@@ -34,10 +34,10 @@ class Garbage:
     def __init__(self, now: float) -> None:
         self._young_at = self._old_at = self._all_at = now
         self._own = gc.get_count()[2]
-        """Collections of the middle generation since the last full one that were not for new objects."""
+        """The number of middle generation collections since the last full one that were not caused by new objects."""
 
     def collect_due(self, now: float, busy: float) -> None:
-        """Runs the collection that is due, if any. ``busy`` is the fraction of one processor that this process used recently."""
+        """Runs the collection that is due, if any. ``busy`` is the fraction of one CPU that this process used recently."""
         patience = 1 if busy < IDLE else PATIENCE
         if now - self._all_at >= ALL_S * patience:
             gc.unfreeze()
@@ -59,7 +59,7 @@ class Garbage:
 
 
 def disable_full_collections() -> None:
-    """Freezes all current objects and limits the interpreter's own collections to the young generations. Call this after the start, which
-    leaves next to no garbage."""
+    """Freezes all current objects and limits the interpreter's own collections to the young generations. Call this after startup, which
+    leaves almost no garbage."""
     gc.freeze()
     gc.set_threshold(10_000, 2, 1_000_000)

@@ -1,6 +1,7 @@
-"""The one queue between the log and its outputs, so that an output which hangs stops neither the event loop nor another output.
+"""Buffers log lines for their outputs, so that an output that hangs blocks neither the event loop nor another output.
 
-All outputs share ``MAX_BYTES``. Beyond that, the output that is furthest behind loses its oldest lines, and is later told how many.
+All outputs share ``MAX_BYTES``. Beyond that, the output that is furthest behind loses its oldest lines, and later gets a notice with their
+number.
 """
 
 from __future__ import annotations
@@ -31,14 +32,14 @@ DROPPED: Final = Counter("rostra_log_lines_dropped", "Log lines that an output d
 
 
 class LogQueue:
-    """What the outputs of a process share."""
+    """The lock and the memory limit that the backlogs of all outputs of a process share."""
 
     def __init__(self, max_bytes: int = MAX_BYTES) -> None:
         self.lock = threading.RLock()
         self.progress = threading.Condition(self.lock)
         self.backlogs: list[Backlog] = []
         self.has_threads = False
-        """If false, the caller writes each line itself."""
+        """Whether writer threads may be used. If False, the caller writes each line itself."""
         self._max_bytes = max_bytes
 
     def trim(self) -> None:
@@ -47,7 +48,7 @@ class LogQueue:
             longest.count_lost(longest.pop()[1])
 
     def flush(self, within_s: float = FLUSH_S) -> bool:
-        """Waits until all lines are written. Returns False if the time was too short."""
+        """Waits until all lines are written. Returns False on timeout."""
         with self.lock:
             return self.progress.wait_for(lambda: not any(each.is_writing for each in self.backlogs), within_s)
 
@@ -56,7 +57,7 @@ QUEUE: Final = LogQueue()
 
 
 class Backlog:
-    """The entries that one output has not taken yet. An entry is a log level and whole lines."""
+    """The entries that one output has not written yet. An entry is a log level and one or more complete lines."""
 
     def __init__(self, name: str, queue: LogQueue = QUEUE) -> None:
         self.size = 0
@@ -98,14 +99,14 @@ class Backlog:
 
 
 class Sink:
-    """A place to which lines are written."""
+    """A destination for log lines."""
 
     def write(self, level: int, lines: bytes) -> None:
-        """Writes all, however long that takes. Raises ``OSError``."""
+        """Writes all lines, however long that takes. Raises ``OSError``."""
         raise NotImplementedError
 
     def offer(self, lines: bytes) -> int:
-        """Writes what needs no waiting. Returns the number of bytes."""
+        """Writes as much as is possible without blocking, and returns the number of bytes written."""
         return 0
 
     def close(self) -> None:
@@ -122,7 +123,7 @@ class Writer(Backlog):
         self._news = threading.Condition(queue.lock)
         self._has_thread = False
         self._rest = b""
-        """The end of an entry of which the sink has the beginning. It is never dropped."""
+        """The remainder of an entry that was partly written. It is never dropped."""
 
     def put(self, level: int, lines: bytes) -> None:
         if not self._queue.has_threads and not self.is_writing:
@@ -139,7 +140,7 @@ class Writer(Backlog):
             self.is_writing = True
             self._news.notify()
             if not self._has_thread:
-                with suppress(RuntimeError):  # the process may have no more threads; the next line tries again
+                with suppress(RuntimeError):  # the process cannot start another thread; the next line tries again
                     threading.Thread(target=self._run, name=f"log to {self._name}", daemon=True).start()
                     self._has_thread = True
 
@@ -180,7 +181,7 @@ class Writer(Backlog):
 
 
 class StreamSink(Sink):
-    """Standard output or error. It bypasses Python's buffer, whose lock a hanging thread would keep at the exit."""
+    """Standard output or error. It bypasses Python's buffer, whose lock a hanging thread would still hold at exit."""
 
     def __init__(self, stream: TextIO | None) -> None:
         self._stream = stream
@@ -190,7 +191,7 @@ class StreamSink(Sink):
             with suppress(OSError):
                 self._descriptor = stream.fileno()
                 mode = os.fstat(self._descriptor).st_mode
-                # A file on a frozen disk waits in spite of the flag.
+                # A write to a file on a frozen disk blocks in spite of RWF_NOWAIT.
                 self._takes_offers = _HAS_NOWAIT and (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode))
 
     def offer(self, lines: bytes) -> int:

@@ -1,8 +1,10 @@
-"""Logs. Each line has a constant event name and fields, as text or as a JSON object.
+"""Configures the agent log: formats, outputs and file rotation. Each line has a constant event name and fields, as text or as a JSON
+object.
 
-Text: ``2026-01-02T03:04:05.678Z [INFO]  raft: election won: term=2 tally=1``. A logger's name loses its leading ``rostra.``.
-A line is formatted where it is logged, and reaches each output through ``log_queue``. Taps are the outputs for ``rostra monitor``.
-No line has the credentials of a URL, and no traceback has the token of the request that failed.
+Text: ``2026-01-02T03:04:05.678Z [INFO]  raft: election won: term=2 tally=1``. The leading ``rostra.`` of a logger's name is omitted.
+
+A line is formatted where it is logged, and reaches each output through ``log_queue``. A *tap* is an output for ``rostra monitor``.
+Credentials in URLs are removed from every line, and the token of the failed request from every traceback.
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ _NAMES: Final = {number: f"[{name.upper()}]" for name, number in LEVELS.items()}
 _STANDARD: Final = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 is_synchronous = False
-"""Set by ``rostra.testing``, whose users read the log of an agent right after an action."""
+"""Whether lines are written without threads. ``rostra.testing`` sets it, because its users read an agent's log right after an action."""
 
 logging.addLevelName(TRACE, "TRACE")
 
@@ -60,7 +62,7 @@ def _stamp(unix_time_s: float) -> str:
 
 
 def _fields(record: logging.LogRecord) -> dict[str, Any]:
-    """The fields of a record, and the ID of the request that the present task works on."""
+    """Returns the fields of a record, plus the ID of the request that the current task is handling."""
     fields = {name: value for name, value in vars(record).items() if name not in _STANDARD}
     if isinstance(error := fields.get("error"), BaseException) and not str(error):
         fields["error"] = type(error).__name__  # such as MemoryError, which has no text
@@ -75,25 +77,26 @@ def _quoted(value: object) -> str:
 
 
 def text_line(unix_time_s: float, level: int, logger: str, message: str, fields: Iterable[tuple[str, object]]) -> str:
-    """A line for people."""
+    """Formats one line of the text format."""
     about = " ".join([f"{name}={_quoted(value)}" for name, value in fields])
     start = f"{_stamp(unix_time_s)} {_NAMES.get(level, '[INFO]'):7} {logger.removeprefix('rostra.')}: {message}"
     line = f"{start}: {about}" if about else start
     if line.isprintable():
         return line
-    # Field values may come from other programs, and must not add lines to the log.
+    # Field values may come from other applications, and must not add lines to the log.
     return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in line)
 
 
 class FormattedLines(logging.LogRecord):
-    """Several lines that ``text_line`` has made already, for handlers with a ``TextFormatter``."""
+    """Several lines that ``text_line`` has already formatted, for handlers with a ``TextFormatter``."""
 
     def __init__(self, level: int, lines: Iterable[str]) -> None:
         super().__init__("rostra", level, "", 0, "\n".join(lines), None, None)
 
 
 def _traceback(formatter: logging.Formatter, record: logging.LogRecord) -> str:
-    """The text of an unexpected exception may quote any argument. A record is formatted in the task that has logged it."""
+    """Returns the traceback with secrets hidden, because the text of an unexpected exception may quote any argument. The request's token is
+    known here, because a record is formatted in the task that logged it."""
     assert record.exc_info
     text, secret = without_credentials(formatter.formatException(record.exc_info)), TOKEN.get()
     return text.replace(secret, HIDDEN) if secret else text
@@ -126,7 +129,7 @@ class JsonFormatter(logging.Formatter):
             entry[name] = without_credentials(str(value)) if isinstance(value, str | Exception) else value
         try:
             return msgspec.json.encode(entry, enc_hook=str).decode()
-        except (UnicodeEncodeError, OverflowError):  # half a character, or a number of more than 64 bits
+        except (UnicodeEncodeError, OverflowError):  # an unpaired surrogate, or a number of more than 64 bits
             return json.dumps(entry, default=str)
 
 
@@ -178,7 +181,8 @@ class Output(logging.Handler):
 
 @contextmanager
 def never_waiting() -> Iterator[None]:
-    """Leaves the writing of the log to threads, and flushes it at the end. Includes standard error, which Python and libraries use."""
+    """Writes the log from background threads within the block, and flushes it at the end. This includes standard error, which Python and
+    libraries use."""
     errors = Writer("stderr", StreamSink(sys.stderr), plain_notice)
     QUEUE.has_threads = not is_synchronous
     try:
@@ -191,7 +195,7 @@ def never_waiting() -> Iterator[None]:
 
 
 def show(text: str) -> None:
-    """Writes text that is no log line to standard output."""
+    """Writes text that is not a log line to standard output."""
     for handler in logging.getLogger("rostra").handlers:
         if isinstance(handler, Output) and handler.name == "stdout":
             handler.writer.put(logging.INFO, encoded(text))
@@ -239,7 +243,7 @@ def configure(
         root.addHandler(handler)
     set_level(level)
     root.propagate = False
-    # No line names these, and to find them out takes a third of the time of a line (Python's logging HOWTO, "Optimization").
+    # The formats use none of these, and collecting them takes a third of a line's time (Python's logging HOWTO, "Optimization").
     logging._srcfile = None
     logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
 
@@ -261,7 +265,7 @@ class RotatingFile:
     """A log file that is rotated at ``max_bytes`` (0: no limit) or after ``max_age_s``. The old file gets the time added to its name.
 
     ``max_files`` old files are kept: 0 keeps all, -1 none, as in Consul's ``log_rotate_max_files``. If another program such as logrotate
-    moves or removes the file, the next line starts a new one. New files get this ``mode``; by default, the group of the file may read it.
+    moves or removes the file, the next line starts a new one. New files get ``mode``, which by default lets their group read them.
     """
 
     def __init__(self, path: Path, max_bytes: int, max_age_s: float, max_files: int, *, mode: int = 0o640) -> None:
@@ -277,7 +281,7 @@ class RotatingFile:
         self._file.close()
 
     def rotate_if_due(self, size: int) -> None:
-        """Rotates the file if that is due before so many more bytes. Opens a new file if the old one was moved."""
+        """Rotates the file if it is too old, or if ``size`` more bytes would reach the limit. Opens a new file if the old one was moved."""
         if self._was_moved():
             with contextlib.suppress(OSError):  # no permission to create a file: continue in the old one
                 self._reopen()
@@ -289,7 +293,7 @@ class RotatingFile:
             self._rotate()
 
     def write(self, data: bytes) -> int:
-        """Writes to the file at once. Returns how many bytes were written. Raises ``OSError``."""
+        """Writes to the file without buffering. Returns how many bytes were written. Raises ``OSError``."""
         return os.write(self._descriptor, data)
 
     def _rotate(self) -> None:
@@ -336,7 +340,7 @@ class RotatingFile:
 
 
 def set_level(level: str) -> None:
-    """Sets the level of all outputs. An open monitor keeps its own."""
+    """Sets the level of all outputs. An open monitor keeps its own level."""
     root = logging.getLogger("rostra")
     for handler in root.handlers:
         if not isinstance(handler, Tap):

@@ -1,4 +1,4 @@
-"""The numbers of the roles as Prometheus metrics."""
+"""Exports the statistics of a role, which are groups of named values, as Prometheus gauges."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(ms)?")
 
 
 def expose_stats(role: str, stats: Callable[[], Mapping[str, Mapping[str, str]]]) -> Callable[[], None]:
-    """Exposes the numbers of a role as metrics. Returns a function that removes them."""
+    """Exposes a role's statistics as metrics. Returns a function that removes them."""
     collector = StatsCollector(role, stats)
     REGISTRY.register(collector)
     return lambda: REGISTRY.unregister(collector)
 
 
 class StatsCollector(Collector):
-    """The numbers of a role as metrics ``rostra_<role>_<number>{group="…"}``, read at each request. Values such as ``1.5ms`` are in
-    milliseconds."""
+    """Collects a role's statistics as the metrics ``rostra_<role>_<name>{group="…"}`` at each scrape. Values such as ``1.5ms`` are exported
+    in milliseconds."""
 
     def __init__(self, role: str, stats: Callable[[], Mapping[str, Mapping[str, str]]]) -> None:
         self._role = role

@@ -1,4 +1,4 @@
-"""Logs what access control would refuse, while it only reports."""
+"""Logs the requests that access control would refuse, while it is in report mode and so refuses nothing."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ MAX_REPORTED: Final = 4096
 
 
 class Refusals:
-    """Logs each line once. After ``MAX_REPORTED`` different ones, it starts over."""
+    """Logs each distinct refusal once. After ``MAX_REPORTED`` distinct ones, it forgets them and starts over."""
 
     def __init__(self) -> None:
         self._reported: set[str] = set()

@@ -1,6 +1,6 @@
 """Metrics of the process itself under Consul's names ``consul.runtime.…`` (https://developer.hashicorp.com/consul/docs/agent/telemetry).
 
-They cover what Python has in common with Go; asyncio tasks are reported as goroutines. The values are read at each request, except for the
+They cover what Python has in common with Go; asyncio tasks are reported as goroutines. The values are read at each scrape, except for the
 duration of garbage collections, which is measured continuously.
 """
 
@@ -37,7 +37,7 @@ RUNTIME: Final = ConsulMetrics(
     labels={"raft.thread.main.saturation": (), "raft.thread.fsm.saturation": (), "version": ("version",)},
 )
 SATURATIONS: Final = {"consensus": "raft.thread.main.saturation", "catalog": "raft.thread.fsm.saturation"}
-"""By the role that does the work of Consul's thread."""
+"""Consul's saturation metric for each role that does the work of the corresponding Consul thread."""
 
 
 class _Pauses:

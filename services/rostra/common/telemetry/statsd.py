@@ -1,7 +1,7 @@
 """Sends the metrics that have Consul's names to statsd and DogStatsD (https://github.com/statsd/statsd/blob/master/docs/metric_types.md,
 https://docs.datadoghq.com/developers/dogstatsd/datagram_shell/).
 
-Requests only add to numbers in memory. A timer sends what has changed, so a slow or missing server delays nothing.
+Handling a request only updates numbers in memory. A timer sends what has changed, so a slow or missing server delays nothing.
 """
 
 from __future__ import annotations
@@ -24,18 +24,22 @@ from rostra.common.telemetry.consul_names import Labels, MetricKind, Reading, re
 log = logging.getLogger("rostra.agent")
 
 PERIOD_S: Final = 10.0
-"""The interval at which both servers add up by default."""
+"""The interval between sends. It is the default aggregation interval of statsd and DogStatsD."""
 DATAGRAM_BYTES: Final = 1400
 SAMPLES_SENT: Final = 64
-"""Most values of one sample in a period. They have a sample rate if there were more, so that the server's count is right."""
+"""The most values of one sample that are sent in a period. If there were more, they carry a sample rate, so that the server's count is
+right."""
 _RESERVED: Final = re.compile(r"[\s:|@#,]")
 
 FAILURES: Final = Counter("rostra_statsd_failures", "Periods whose metrics could not all be sent", ["server"])
 
 
 class StatsdSettings(Struct, frozen=True, kw_only=True):
-    """An empty address is not sent to. ``hostname`` is put before the names of gauges for statsd. ``process`` tells the gauges of the
-    runtime from those of the node's other processes."""
+    """Where and what to send. An empty address disables that server.
+
+    ``hostname`` is prepended to the names of gauges for statsd. ``process`` is a label that distinguishes this process's runtime gauges
+    from those of the node's other processes.
+    """
 
     statsd_address: str = ""
     dogstatsd_address: str = ""
@@ -47,7 +51,7 @@ class StatsdSettings(Struct, frozen=True, kw_only=True):
     process: str = ""
 
     def allows(self, name: str) -> bool:
-        """The longest rule that fits decides. Of two with one prefix, ``-`` wins."""
+        """Whether ``prefix_filter`` allows a metric. The longest matching rule decides; of two rules with the same prefix, ``-`` wins."""
         rules = [rule for rule in self.prefix_filter if rule.startswith(("+", "-")) and name.startswith(rule[1:])]
         return max(rules, key=lambda rule: (len(rule), rule[0] == "-"))[0] == "+" if rules else self.filter_default
 
@@ -56,11 +60,11 @@ class _Point(NamedTuple):
     name: str
     labels: Labels
     value: str
-    """With its type and rate: ``1.5|ms|@0.5``."""
+    """The value with its type and rate: ``1.5|ms|@0.5``."""
 
 
 class Statsd(Part):
-    """A part of the process. A reload may replace ``settings``."""
+    """The background task of a process that sends its metrics every ``PERIOD_S``. A reload may replace ``settings``."""
 
     name = "statsd"
 
@@ -106,7 +110,7 @@ class Statsd(Part):
             yield from (_Point(name, labels, f"{value:f}|ms{rate}") for value in values)
 
     async def _send(self, server: str, address: str, lines: Iterable[str]) -> None:
-        """Looks the name up each time, because the address of a server in a container changes."""
+        """Sends the lines to one server. Resolves its name each time, because the address of a server in a container changes."""
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(PERIOD_S / 5):
@@ -126,7 +130,7 @@ class Statsd(Part):
 
 
 async def _look_up(address: str) -> tuple[int, str | tuple[object, ...]]:
-    """Of the addresses of a name, one of IPv4 is taken if there is one: most servers listen only there."""
+    """Resolves an address to a socket family and address. IPv4 is preferred, because most servers listen only there."""
     if address.startswith(UNIX):
         return socket.AF_UNIX, address.removeprefix(UNIX)
     host, _, port = address.rpartition(":")
@@ -140,7 +144,11 @@ def _dotted(*parts: str) -> str:
 
 
 def _plain(point: _Point, settings: StatsdSettings) -> str:
-    """statsd has no labels, so their values end the name. It takes a gauge with a sign as a change, so a negative one follows a 0."""
+    """Formats a point for plain statsd.
+
+    statsd has no labels, so their values are appended to the name. It treats a signed gauge value as a change, so a negative gauge is first
+    set to 0.
+    """
     is_gauge = point.value.endswith("|g")
     name = _dotted(settings.prefix, settings.hostname if is_gauge else "", point.name, *(value for _, value in point.labels))
     return f"{name}:0|g\n" * (is_gauge and point.value.startswith("-")) + f"{name}:{point.value}"

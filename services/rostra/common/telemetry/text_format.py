@@ -1,7 +1,7 @@
 """Writes metrics in version 0.0.4 of Prometheus' text format (https://prometheus.io/docs/instrumenting/exposition_formats/).
 
 The writer of ``prometheus_client`` checks and escapes every name and label in each scrape, which is two thirds of the scrape's cost. This
-one keeps that text, and gives the same bytes for the types that rostra has. Each scrape reads all values anew.
+writer caches that text, and produces the same bytes for the types that rostra has. Each scrape reads all values anew.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from prometheus_client import Metric
 from prometheus_client.utils import floatToGoString
 
 KEPT_TEXTS: Final = 8192
-"""More than the series of a node with six processes."""
+"""The size of each text cache. It exceeds the number of series of a node with six processes."""
 _NOT_IN_NAME: Final = re.compile(r"^[0-9]|[^a-zA-Z0-9_:]")
 
 
 def as_text(families: Iterable[Metric]) -> bytes:
-    """Returns the text of the families. The times of creation follow each family as a gauge, because the format has no place for them."""
+    """Returns the text of the families. The times of creation follow each family as a gauge, because the format has no field for them."""
     lines: list[str] = []
     for family in families:
         lines.append(_heading(family.name, family.type, family.documentation))

@@ -1,4 +1,7 @@
-"""The present troubles of this process (``rostra.common.model.troubles``), with their metric and their lines in the log."""
+"""Tracks this process's current troubles, and reports them in a metric and in the log.
+
+A trouble is a persistent problem that a role reports and ``rostra status`` shows. The kinds are in ``rostra.common.model.troubles``.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +21,9 @@ _present: dict[tuple[str, object], Trouble] = {}
 
 
 def report(kind: str, details: str, *, about: str = "", source: object = None) -> None:
-    """Notes that a trouble lasts, until ``clear``. A repeated call only replaces ``details`` and ``about``, and logs nothing.
+    """Marks a trouble as active until ``clear`` is called. A repeated call only replaces ``details`` and ``about``, and logs nothing.
 
-    ``source`` tells apart two parts of a process that can have the same kind of trouble, such as two gossip pools.
+    ``source`` distinguishes two parts of a process that can have the same kind of trouble, such as two gossip pools.
     """
     if (kind, source) not in _present:
         known = KINDS[kind]
@@ -31,24 +34,24 @@ def report(kind: str, details: str, *, about: str = "", source: object = None) -
 
 
 def clear(kind: str, *, source: object = None) -> None:
-    """Notes that a trouble has ended. Does nothing if it was not reported."""
+    """Marks a trouble as resolved. Does nothing if it was not reported."""
     if _present.pop((kind, source), None) is not None:
         log.info("trouble ends", extra={"kind": kind})
         _PRESENT.labels(kind).set(any(each.kind == kind for each in _present.values()))
 
 
 def present() -> list[Trouble]:
-    """The troubles that last."""
+    """Returns the active troubles, sorted."""
     return sorted(set(_present.values()))
 
 
 def forget_all() -> None:
-    """Ends all troubles, for a process that runs one agent after another."""
+    """Clears all troubles, for a process that runs one agent after another."""
     for kind, source in tuple(_present):
         clear(kind, source=source)
 
 
 def _short(text: str) -> str:
-    """A name from gossip need not be valid Unicode."""
+    """Truncates a text and replaces invalid characters, because a name from gossip need not be valid Unicode."""
     short = text if len(text) <= MAX_DETAILS_CHARACTERS else f"{text[: MAX_DETAILS_CHARACTERS - 3]}..."
     return short.encode(errors="replace").decode()

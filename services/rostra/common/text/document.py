@@ -38,11 +38,12 @@ _LOOKALIKES = {
     **dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\u2018\u2019", 'a typographic quote: write "'),
     **dict.fromkeys("\u00a0\u2007\u202f\u3000\u200b\ufeff", "a character that only looks like a space: write a space"),
 }
-"""Characters that word CPUs and web pages use instead of quotes and spaces."""
+"""Characters that word processors and web pages use instead of quotes and spaces."""
 
 
 class Node(Struct, frozen=True):
-    """A value and its place. ``value`` is a plain scalar, a list of nodes, or a ``Table``. Line and column are counted from 1."""
+    """A value and its position in the file. ``value`` is a plain scalar, a list of nodes, or a ``Table``. Line and column are counted from
+    1."""
 
     value: Any
     line: int
@@ -56,14 +57,15 @@ class Node(Struct, frozen=True):
         return [node.plain() for node in self.value if node.value is not None] if isinstance(self.value, list) else self.value
 
     def table(self) -> Table | None:
-        """Returns the value if it is a table. A list of tables counts as one table: programs that convert HCL to JSON write blocks so."""
+        """Returns the value if it is a table. A list of tables counts as one table: programs that convert HCL to JSON write blocks that
+        way."""
         if isinstance(self.value, list) and all(isinstance(node.value, Table) for node in self.value):
             return Table(tuple(entry for node in self.value for entry in node.value.entries))
         return self.value if isinstance(self.value, Table) else None
 
 
 class Table(Struct, frozen=True):
-    """The entries of an object in their written order. The place of each node is that of its key."""
+    """The entries of an object in their written order. Each node has the position of its key."""
 
     entries: tuple[tuple[str, Node], ...]
 
@@ -92,7 +94,7 @@ def read_json(text: str, *, about_comments: str = f"{NO_COMMENTS}, HCL has: name
         raise SyntaxProblem(f"{word} is not JSON", 1, 1)
 
     try:
-        # parse_int: Python refuses to convert thousands of digits. The reader below cuts them.
+        # parse_int: Python refuses to convert thousands of digits. The reader below truncates them.
         if not isinstance(json.loads(text, parse_constant=refuse, parse_int=float), dict):
             raise SyntaxProblem("expected an object", 1, 1)
     except json.JSONDecodeError as error:
@@ -106,7 +108,7 @@ def read_json(text: str, *, about_comments: str = f"{NO_COMMENTS}, HCL has: name
 
 
 def plain_json(text: str) -> Any:
-    """Parses any JSON value, without line numbers. Raises ``ValueError`` with the place and the reason of a mistake."""
+    """Parses any JSON value, without line numbers. Raises ``ValueError`` with the position and the reason of a syntax error."""
     try:
         return json.loads(text)
     except json.JSONDecodeError as error:
@@ -143,7 +145,7 @@ def read_blocks(text: str) -> Table:
 
 
 def _blank_comment(found: re.Match[str]) -> str:
-    """Keeps the lines and columns of what follows."""
+    """Replaces a comment with spaces, which preserves the lines and columns of the following text."""
     return re.sub(r"[^\n]", " ", found[0]) if found["comment"] else found[0]
 
 
@@ -155,7 +157,7 @@ class _Reader:
         self._offset = 0
         self._counted = (0, 1, 0)
         self._near_secret = False
-        """Whether the present entry, or the one before it, may have a secret. Messages then quote nothing."""
+        """Whether the current entry, or the one before it, may contain a secret. Messages then quote nothing."""
         self._next = self._token()
 
     def table(self, end: str, *, depth: int) -> Table:

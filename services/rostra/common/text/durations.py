@@ -24,7 +24,7 @@ _LENGTH_MAX = 64
 _MAX_NS = 2**63 - 1
 
 
-@lru_cache(maxsize=256)  # clients use few different ones, and each renewal of a session asks
+@lru_cache(maxsize=256)  # clients use few distinct durations, and each session renewal parses one
 def parse_duration(text: str) -> float:
     """Returns the duration in seconds. Raises ``ValueError`` with the reason if the text is invalid."""
     sign, body = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
@@ -55,7 +55,7 @@ def format_duration(seconds: float) -> str:
 
 
 def format_go_duration(seconds: float) -> str:
-    """A duration as Go prints it: ``10s``, ``1m0s``, ``1h0m0s``, ``1.5s``, ``200ms``, ``0s``."""
+    """Returns a duration as Go prints it: ``10s``, ``1m0s``, ``1h0m0s``, ``1.5s``, ``200ms``, ``0s``."""
     total_ns = round(abs(seconds) * 1e9)
     sign = "-" if seconds < 0 else ""
     if total_ns == 0:

@@ -1,8 +1,8 @@
 """Regular expressions in RE2's syntax (https://github.com/google/re2/wiki/Syntax), as in Consul and Serf. A pattern matches anywhere in a
 text unless it is anchored.
 
-Patterns come from any client and run on the event loop. Python's ``re`` backtracks, so ``(a+)+$`` would block the process. RE2 needs at
-most the product of the pattern's size and the text's length, and this module limits both.
+Patterns come from any client and run on the event loop. Python's ``re`` backtracks, so ``(a+)+$`` would block the process. RE2 needs time
+proportional to at most the product of the pattern's size and the text's length, and this module limits both.
 """
 
 from __future__ import annotations
@@ -19,20 +19,21 @@ from rostra.errors import Unavailable
 
 MAX_LENGTH: Final = 512
 MAX_MEMORY: Final = 256 * 1024
-"""Bytes for one pattern: its program, and the states that RE2 caches during searches. ``(a{100}){100}``, for example, exceeds it."""
+"""The memory limit for one pattern, in bytes: its program, and the states that RE2 caches during searches. ``(a{100}){100}``, for example,
+exceeds it."""
 MAX_PATTERNS: Final = 256
-"""Cached patterns. The longest filter has fewer, so no filter compiles its patterns again for each record."""
+"""The number of cached patterns. The longest possible filter has fewer, so no filter recompiles its patterns for each record."""
 MAX_SIZE: Final = 20_000
 """Limit on the sum of the sizes of all patterns in one filter or query. They take about 30 ms to compile."""
 MAX_WORK: Final = 5_000_000
 """Limit on the size of a pattern times the bytes of a text. The worst patterns then take about 75 ms, usual ones less than 1 ms."""
 
 _UNICODE_CLASS_SIZE: Final = 1000
-"""A class like ``\\pL`` takes long to parse, even if the program does not need it."""
+"""The size charged for each Unicode class. A class like ``\\pL`` takes long to parse, even if the program does not need it."""
 _REASONS: Final = {"missing )": "missing closing )", "missing ]": "missing closing ]"}
-"""Consul's words for RE2's."""
+"""Maps RE2's error texts to Consul's."""
 _PART: Final = re.compile(
-    r"(?P<opening>\A(?:\(\?[is]+\))?(?=\{)|\||\((?:\?:|(?P<name>\?P<[^>]*>))?)(?P<brace>\{)?"  # a place with nothing to repeat
+    r"(?P<opening>\A(?:\(\?[is]+\))?(?=\{)|\||\((?:\?:|(?P<name>\?P<[^>]*>))?)(?P<brace>\{)?"  # a position with nothing to repeat
     r"|\{[0-9]{1,4}(?:,[0-9]{0,4})?\}"  # a count
     r"|\[\^?\]?(?:\[:\^?[a-z]+:\]|\\.|[^\]])*+\]?"  # a class
     r"|\\Q.*?(?:\\E|\Z)|\\x\{\w*\}|\\.",  # an escape
@@ -56,7 +57,8 @@ class Pattern(Struct, frozen=True):
         return self._search(text) is not None
 
     def groups_in(self, text: str) -> Sequence[str]:
-        """The texts of the first match and of all its groups. The text of a group that took no part is empty. Empty if nothing matches."""
+        """Returns the text of the first match followed by those of its groups, or an empty sequence if nothing matches. A group that did
+        not participate has an empty text."""
         found = self._search(text)
         return [part.decode(errors="replace") for part in (found[0], *found.groups(b""))] if found else ()
 
@@ -69,8 +71,11 @@ class Pattern(Struct, frozen=True):
 
 @lru_cache(maxsize=MAX_PATTERNS)
 def compile_pattern(pattern: str, *, ignore_case: bool = False, has_groups: bool = False) -> Pattern:
-    """Raises ``PatternError``. Call this again instead of keeping the result, which uses up to ``MAX_MEMORY``. ``has_groups`` is for
-    ``groups_in``, and makes searches slower."""
+    """Compiles a pattern, or returns it from the cache. Raises ``PatternError``.
+
+    Call this again instead of keeping the result, which uses up to ``MAX_MEMORY``. ``has_groups`` is required for ``groups_in``, and makes
+    searches slower.
+    """
     if len(pattern) > MAX_LENGTH:
         raise PatternError(f"a pattern has at most {MAX_LENGTH} characters")
     least_size = _UNICODE_CLASS_SIZE * re.findall(r"\\.", pattern.lower(), re.DOTALL).count("\\p")
@@ -95,8 +100,8 @@ def compile_pattern(pattern: str, *, ignore_case: bool = False, has_groups: bool
 
 
 def _strict(found: re.Match[str]) -> str:
-    """RE2's spelling of a part of a pattern. Templates and binding rules that rostra 0.2 has stored can have five spellings that RE2
-    refuses or reads differently: ``(?P<any name>a)``, ``{2}`` after nothing, ``a{02}``, ``\\é`` and ``[[:no class:]]``."""
+    """Rewrites one part of a pattern in RE2's syntax. Templates and binding rules that rostra 0.2 has stored can have five spellings that
+    RE2 refuses or reads differently: ``(?P<any name>a)``, ``{2}`` after nothing, ``a{02}``, ``\\é`` and ``[[:no class:]]``."""
     part = found[0]
     if found.lastgroup:
         return ("(" if found["name"] else found["opening"]) + ("\\{" if found["brace"] else "")

@@ -1,4 +1,4 @@
-"""Decodes text files of any system: with a byte-order mark, in UTF-16, with any line ends."""
+"""Decodes text files of any system: with a byte-order mark, in UTF-16, with any line endings."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import re
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_LE, "utf-32"),  # must precede UTF-16, whose mark is a prefix of this one
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
@@ -17,7 +17,7 @@ _BYTE_ESCAPES = re.compile(r"\\\\|((?:\\x[89a-fA-F][0-9a-fA-F]|\\[23][0-7]{2})+)
 
 
 def decode(data: bytes) -> str:
-    """The text of a file, with line feeds as line ends. Raises ``ValueError``, which names the invalid byte and what to do."""
+    """Returns the text of a file, with line feeds as line ends. Raises ``ValueError``, which names the invalid byte and what to do."""
     encoding = encoding_of(data)
     try:
         text = data.decode(encoding)
@@ -30,7 +30,8 @@ def decode(data: bytes) -> str:
 
 
 def as_utf8(data: bytes) -> bytes:
-    """For PEM files: the text in UTF-8 without a mark. What is not text stays as it is, because comments may be in any encoding."""
+    """Converts a PEM file to UTF-8 without a byte-order mark. Returns undecodable data unchanged, because comments may be in any
+    encoding."""
     try:
         return decode(data).encode()
     except ValueError:
@@ -55,8 +56,8 @@ def decode_byte_escapes(text: str) -> str:
 
 
 def encoding_of(data: bytes) -> str:
-    """The encoding, from the byte-order mark. UTF-16 without a mark has a zero in one of the first two bytes, because these files begin in
-    ASCII."""
+    """Returns the encoding, based on the byte-order mark. UTF-16 without a mark is recognized by a zero in one of the first two bytes,
+    because these files start with an ASCII character."""
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             return encoding

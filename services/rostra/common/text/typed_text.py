@@ -1,4 +1,4 @@
-"""Gives programs and watches the bytes that the user wrote, whatever the locale of the agent.
+"""Preserves the bytes that the user typed on the command line, so that check programs and watches get them unchanged in any locale.
 
 Files and requests are UTF-8. Python decodes the command line with the locale, so text from there must be encoded with the locale again.
 """
@@ -11,9 +11,10 @@ from contextlib import suppress
 from typing import Final
 
 _UNPAIRED: Final = re.compile("[\ud800-\udc7f\udd00-\udfff]")
-"""JSON can write half of a character. The surrogates in between stand for bytes that were typed."""
+"""Matches the unpaired surrogates that JSON escapes can produce. The range left out stands for undecodable typed bytes
+(``surrogateescape``)."""
 _typed: Final[dict[str, bytes]] = {}
-"""The strings of this process's command line that are not ASCII. If a file has an equal string, that also gets the typed bytes."""
+"""The original bytes of each non-ASCII string on this process's command line. An equal string from a file also gets these bytes."""
 
 
 def note_typed(text: str) -> None:

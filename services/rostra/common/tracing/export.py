@@ -1,6 +1,7 @@
-"""Exports spans, if the ``OTEL_`` variables ask for it (https://opentelemetry.io/docs/specs/otel/configuration/sdk-environment-variables).
+"""Exports spans if the ``OTEL_`` environment variables enable it
+(https://opentelemetry.io/docs/specs/otel/configuration/sdk-environment-variables).
 
-No mistake in them stops the process: a platform may set them for all its programs.
+An error in these variables never stops the process, because a platform may set them for all its applications.
 """
 
 from __future__ import annotations
@@ -22,13 +23,13 @@ NO_EXTRA: Final = "spans are not exported: %s needs the extra rostra[otel], whic
 SDK_FAILED: Final = "spans are not exported: the OpenTelemetry SDK failed to start; check its version and the OTEL_ variables"
 ENDPOINTS: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
 LAST_SPANS_S: Final = 2.0
-"""How long a process that ends waits for the collector."""
+"""How long an exiting process waits for the collector."""
 QUIET_S: Final = 60.0
-"""The time between two lines about problems of the SDK."""
+"""The minimum time between two log lines about problems of the SDK."""
 
 
 def asked_by(environ: Mapping[str, str]) -> str:
-    """The variable that asks for spans; empty if there is none, or if another one switches them off."""
+    """Returns the name of the variable that enables spans, or an empty string if there is none or another one disables them."""
     exporter = environ.get("OTEL_TRACES_EXPORTER", "").strip().lower()
     if exporter == "none" or environ.get("OTEL_SDK_DISABLED", "").strip().lower() == "true":
         return ""
@@ -37,7 +38,7 @@ def asked_by(environ: Mapping[str, str]) -> str:
 
 @contextmanager
 def exporting(service_name: str, node: str) -> Iterator[None]:
-    """Exports the spans of the steps within the block. ``service_name`` counts if the environment has none."""
+    """Exports spans within the block. ``service_name`` is used unless the environment sets one."""
     if not (variable := asked_by(os.environ)):
         yield
         return
@@ -68,7 +69,7 @@ def exporting(service_name: str, node: str) -> Iterator[None]:
 
 
 class _Problems(logging.Handler):
-    """Passes some warnings of the SDK, which has threads of its own, to the log of the process."""
+    """Forwards the SDK's warnings from its threads to the agent log, at most one per ``QUIET_S``."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(logging.WARNING)

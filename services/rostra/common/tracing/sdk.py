@@ -1,4 +1,5 @@
-"""Steps as spans of OpenTelemetry. Only this module needs the extra ``otel``, and only ``export`` imports it."""
+"""Turns steps (one service's work on a traced request) into OpenTelemetry spans. Only this module needs the extra ``otel``, and only
+``export`` imports it."""
 
 from __future__ import annotations
 
@@ -19,11 +20,11 @@ from rostra.version import VERSION
 
 _PROPAGATOR: Final = TraceContextTextMapPropagator()
 _STANDARD: Final = ("http.", "url.", "rpc.")
-"""Attributes that begin so are those of the semantic conventions. All others get the prefix ``rostra.``."""
+"""The prefixes of attributes from the semantic conventions. All other attributes get the prefix ``rostra.``."""
 
 
 class Tracer:
-    """The SDK of this process. It reads the ``OTEL_`` variables. A thread sends the spans, from a queue with a bound."""
+    """This process's OpenTelemetry SDK, configured by the ``OTEL_`` variables. A thread sends the spans from a bounded queue."""
 
     def __init__(self, service_name: str, node: str) -> None:
         names = [name.strip() for name in (os.environ.get("OTEL_TRACES_EXPORTER", "").strip().lower() or "otlp").split(",")]
@@ -42,16 +43,17 @@ class Tracer:
         """Implements ``StartSpan``."""
         request_id, parent, state = parts(trace)
         context = _PROPAGATOR.extract({PARENT_KEY: parent, STATE_KEY: state}) if parent else Context()
-        kind = SpanKind.SERVER if service == "gateway" else SpanKind.INTERNAL  # tools count requests by the first kind
+        kind = SpanKind.SERVER if service == "gateway" else SpanKind.INTERNAL  # tracing tools count SERVER spans as requests
         return _Span(self._tracer.start_span(name, context, kind), service, request_id)
 
     def shutdown(self) -> None:
-        """Sends the last spans. It blocks, for long if the collector does not answer."""
+        """Sends the remaining spans. Blocks, possibly for a long time if the collector does not respond."""
         self._provider.shutdown()
 
 
 class FreshExporter(SpanExporter):
-    """The exporter of this name. It is replaced after a pause, since spans that are sent on a forgotten connection are lost."""
+    """Wraps the named exporter, and recreates it after an idle period: spans are lost if they are sent on an idle connection that the
+    network has silently dropped."""
 
     def __init__(self, name: str) -> None:
         self._name = name

@@ -1,7 +1,8 @@
-"""A *step* is the part of one service in a followed request. It is a line of the log at level debug, and a span if spans are exported.
+"""Records *steps*: a step is one service's work on a traced request. It becomes a log line at level debug, and a span if spans are
+exported.
 
-If neither is on, a service only passes the trace on. A step has names and numbers, but no text from the request or from an error: these may
-have a token or a value.
+If neither is enabled, a service only forwards the trace, which is the text that identifies the request (see ``traces``). A step holds names
+and numbers, but no text from the request or from an error, because such text may contain a token or a value.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _log = logging.getLogger("rostra")
 
 
 class Span(Protocol):
-    """A span that has begun. ``trace`` names it as the parent of further steps."""
+    """A started span. ``trace`` identifies it as the parent of further steps."""
 
     trace: str
 
@@ -30,13 +31,13 @@ class Span(Protocol):
 
 
 class StartSpan(Protocol):
-    """Begins a span. With an empty ``trace``, it is the first one of a new trace."""
+    """Starts a span. With an empty ``trace``, the span is the root of a new trace."""
 
     def __call__(self, service: str, name: str, trace: str) -> Span: ...
 
 
 class Spans(Struct):
-    """``start`` is set while this process exports spans."""
+    """The process's span exporter hook. ``start`` is set while the process exports spans."""
 
     start: StartSpan | None = None
 
@@ -45,8 +46,11 @@ SPANS: Final = Spans()
 
 
 class Step(Struct, eq=False):
-    """``trace`` is what the calls of this step pass on. It is empty after the end: a task or a timer that has inherited the step from a
-    request may run for days. A step without a ``service`` writes no line."""
+    """One service's work on a traced request. A step without a ``service`` writes no log line.
+
+    ``trace`` is what the calls of this step forward. It is cleared when the step ends, because a task or a timer that has inherited the
+    step from a request may run for days.
+    """
 
     trace: str
     span: Span | None = None
@@ -55,7 +59,7 @@ class Step(Struct, eq=False):
     began: float = 0.0
 
     def end(self, error: str = "", **attributes: str | int) -> None:
-        """Only the first call counts. ``error`` is the kind of the error, if there was one."""
+        """Ends the step, and logs and exports it. Further calls do nothing. ``error`` is the kind of the error, if there was one."""
         trace, self.trace = self.trace, ""
         if not trace:
             return
@@ -69,18 +73,18 @@ class Step(Struct, eq=False):
 
 NO_STEP: Final = Step("")
 STEP: Final[ContextVar[Step]] = ContextVar("step", default=NO_STEP)
-"""The step that the present task works on. Each call to another process carries its trace, and each line of the log has its ID."""
+"""The step of the current task. Each call to another process carries its trace, and each log line has its ID."""
 TRACES: Final[ContextVar[Sequence[str]]] = ContextVar("traces", default=())
-"""For a task that makes one call for many requests: their traces."""
+"""The traces of all requests for which the current task makes one shared call."""
 
 
 def is_recording() -> bool:
-    """Whether this process logs or exports steps at present."""
+    """Whether this process currently logs or exports steps."""
     return SPANS.start is not None or _log.isEnabledFor(logging.DEBUG)
 
 
 def begin(service: str, name: str, trace: str) -> Step:
-    """Begins a step of the request with this trace. The caller must end it. If spans are exported, an empty trace begins a new one."""
+    """Starts a step of the request with this trace. The caller must end it. If spans are exported, an empty trace starts a new one."""
     if not is_recording() or (trace and not parts(trace)[0]):
         return Step(trace)
     span = None if SPANS.start is None else SPANS.start(service, name, trace)
@@ -88,7 +92,7 @@ def begin(service: str, name: str, trace: str) -> Step:
 
 
 async def for_each(service: str, name: str, traces: Sequence[str], work: Awaitable[T]) -> T:
-    """Awaits work that serves many requests at once, as a step of each."""
+    """Awaits work that serves many requests together, and records it as a step of each."""
     if not is_recording():
         return await work
     steps, error = [begin(service, name, trace) for trace in traces if trace], ""
@@ -103,5 +107,5 @@ async def for_each(service: str, name: str, traces: Sequence[str], work: Awaitab
 
 
 def kind_of(error: BaseException | None) -> str:
-    """The name of an error for ``Step.end``."""
+    """Returns the name of an error for ``Step.end``."""
     return "" if error is None else type(error).__name__

@@ -1,7 +1,8 @@
-"""A *trace* is the text that names a followed request: ``ID [TRACEPARENT [TRACESTATE]]``. It is empty for all other requests.
+"""Validates and parses *traces*. A trace is the text that identifies a traced request: ``ID [TRACEPARENT [TRACESTATE]]``. It is empty for a
+request that is not traced.
 
-The ID is that of ``X-Request-Id``. It has nothing to do with ``RequestHeader.request_id``, by which a write is applied once. A trace from
-another process is passed on unread, so only what ``accept`` and ``parts`` return may reach a log, a header or a span.
+The ID comes from ``X-Request-Id``. It is unrelated to ``RequestHeader.request_id``, which deduplicates writes. A trace from another process
+is forwarded without validation, so only what ``accept`` and ``parts`` return may reach a log, a header or a span.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ LONG_MEMBER_CHARACTERS: Final = 128
 MAX_TRACE_CHARACTERS: Final = 128 + 1 + 55 + 1 + MAX_STATE_CHARACTERS
 """A longer trace from another process is dropped."""
 TRACE_ID: Final = slice(3, 35)
-"""Where a ``traceparent`` has the ID of its trace."""
+"""The position of the trace ID in a ``traceparent``."""
 
 _is_id: Final = re.compile(r"[A-Za-z0-9._:/+=-]{1,128}").fullmatch
 _is_parent: Final = re.compile(r"00-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}").fullmatch
@@ -32,8 +33,11 @@ _is_any_version: Final = re.compile(r"00.{53}|(?!00|ff)[0-9a-f]{2}.{53}(?:-.*)?"
 
 
 def accept(request_id: str, parent: str, state: str = "") -> str:
-    """The trace of a request with these headers. An invalid ``traceparent`` is ignored. A missing ID is the ID of the trace; so is an
-    invalid one, or it is random if there is no trace. ``tracestate`` counts only with a ``traceparent``."""
+    """Returns the trace for a request with these headers.
+
+    An invalid ``traceparent`` is ignored, and ``tracestate`` is used only with a valid one. A missing or invalid request ID is replaced by
+    the trace ID from ``traceparent``. Without a ``traceparent``, an invalid ID is replaced by a random one.
+    """
     if parent and not _is_parent(parent):
         parent = parent.strip(" \t")
         parent = f"00{parent[2:55]}" if _is_any_version(parent) and _is_parent(f"00{parent[2:55]}") else ""
@@ -47,7 +51,7 @@ def accept(request_id: str, parent: str, state: str = "") -> str:
 
 
 def parts(trace: str) -> tuple[str, str, str]:
-    """The ID, the ``traceparent`` and the ``tracestate``. Each is empty if it is missing or invalid."""
+    """Returns the ID, the ``traceparent`` and the ``tracestate``. Each is empty if it is missing or invalid."""
     request_id, _, context = trace.partition(" ")
     if not _is_id(request_id):
         return "", "", ""
@@ -56,7 +60,7 @@ def parts(trace: str) -> tuple[str, str, str]:
 
 
 def _valid_state(state: str) -> str:
-    """The valid members of a ``tracestate`` that fit into the limits. Of members with the same key, the first counts."""
+    """Returns the valid members of a ``tracestate`` that fit into the limits. Of members with the same key, the first counts."""
     by_key: dict[str, str] = {}
     for text in state.split(",", MAX_STATE_MEMBERS)[:MAX_STATE_MEMBERS]:
         if _is_member(member := text.strip(" \t")):
@@ -68,12 +72,12 @@ def _valid_state(state: str) -> str:
 
 
 def bounded(trace: str) -> str:
-    """The trace in a message of another process, if it is short enough to keep."""
+    """Returns a trace received from another process, or an empty string if it is too long or not ASCII."""
     return trace if len(trace) <= MAX_TRACE_CHARACTERS and trace.isascii() else ""
 
 
 def log_fields(trace: str) -> dict[str, str]:
-    """The fields that name the request in a line of the log."""
+    """Returns the fields that name the request in a line of the log."""
     request_id, parent, _ = parts(trace)
     if parent and parent[TRACE_ID] != request_id:
         return {"x_request_id": request_id, "trace_id": parent[TRACE_ID]}

@@ -1,4 +1,5 @@
-"""Decides which answers of a blocking query the handler of a watch gets, and when to ask again. Has no sockets and no clock."""
+"""Decides which responses of a blocking query are passed to a watch's handler, and when to query again. It does no I/O and reads no
+clock."""
 
 from __future__ import annotations
 
@@ -14,25 +15,29 @@ NEEDS_TOKEN_HEADER: Final = "x-rostra-needs-token"  # noqa: S105 (the name of a 
 """Marks a response that lacks entries because its request has no token."""
 NO_TOKEN: Final = "the watch has no token, and the anonymous token may not read all that it watches"  # noqa: S105 (an error text)
 SEEN_MAX: Final = 4096
-"""IDs of events that are remembered: several times as many as an agent remembers."""
+"""How many event IDs are remembered: several times as many as an agent remembers."""
 
 _encode: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
 def is_emptied(headers: Container[str], body: bytes) -> bool:
-    """Whether the response is empty, and a token could change that. A handler would take it for the truth, and could empty a proxy's
-    list."""
+    """Whether the response is empty, and a token could change that. A handler would take such a response as real, and could for example
+    empty a proxy's list of backends."""
     return NEEDS_TOKEN_HEADER in headers and body.strip() in (b"", b"null", b"[]", b"{}")
 
 
 class Follower:
-    """The caller asks for ``path`` with ``query`` and ``index``, and reports each outcome to ``take`` or ``failed``. The pause after a
-    failure grows from ``retry_s`` with the square of the failures in a row, up to ``retry_max_s``. Raises ``BadRequest``."""
+    """The state of one watch. The caller requests ``path`` with ``query`` and ``index``, and reports each outcome to ``take`` or
+    ``failed``.
+
+    The pause after a failure grows from ``retry_s`` with the square of the number of consecutive failures, up to ``retry_max_s``. Raises
+    ``BadRequest`` for an invalid watch.
+    """
 
     def __init__(self, watched: Watched, retry_s: float, retry_max_s: float) -> None:
         self.path, self.query = view_of(watched)
         self.index = 0
-        """0: the query must not block."""
+        """The index for the next blocking query, or 0 if the query must not block."""
         self._type = watched.type
         self._retry_s, self._retry_max_s = retry_s, retry_max_s
         self._failures = 0
@@ -40,15 +45,15 @@ class Follower:
         self._seen: dict[str, None] = {}
 
     def take(self, index: int, response: Any) -> bytes:
-        """Returns the input of the handler, one line of JSON, or nothing if the response is no news. ``response`` is None for a missing
-        key."""
+        """Processes a response, and returns the handler's input as one line of JSON, or empty bytes if nothing has changed. ``response`` is
+        None for a missing key."""
         self._failures = 0
-        # An index that went back belongs to another history: https://developer.hashicorp.com/consul/api-docs/features/blocking
+        # An index that decreased belongs to another history: https://developer.hashicorp.com/consul/api-docs/features/blocking
         self.index = index if index >= self.index else 0
         document = TYPES[self._type].document(response)
         if self._type == EVENT and not (document := self._new_events(document or [])) and self._last:
             return b""
-        # Record by record, so that other threads get their turns during a long list.
+        # Encode record by record, so that other threads can run during a long list.
         text = f"[{','.join(map(_encode, document))}]" if isinstance(document, list) else _encode(document)
         line = f"{text}\n".encode()
         last, self._last = self._last, sha256(line).digest()
@@ -61,7 +66,7 @@ class Follower:
         return min(self._retry_s * self._failures**2, self._retry_max_s)
 
     def _new_events(self, events: list[Any]) -> list[Any]:
-        """An agent that was restarted may list old events again."""
+        """Returns the events that have not been seen before. An agent that was restarted may list old events again."""
         new = [event for event in events if event["ID"] not in self._seen]
         self._seen.update(dict.fromkeys(event["ID"] for event in new))
         while len(self._seen) > SEEN_MAX:

@@ -1,4 +1,7 @@
-"""A watch of the configuration, with its handler. No message quotes a value: token, headers, URL and arguments may have secrets."""
+"""Parses and validates one entry of the ``watches`` setting into a ``Plan``: what to watch, and the handler to run when it changes.
+
+No error message quotes a value, because the token, headers, URL and arguments may contain secrets.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +20,13 @@ from rostra.errors import BadRequest
 from rostra.hidden import shown_url
 
 OF_THE_MESH: Final = ("connect_roots", "connect_leaf", "agent_service")
-"""Types for proxies of Consul's service mesh."""
+"""The watch types for proxies of Consul's service mesh."""
 HTTP_TIMEOUT_S: Final = 10.0
 _HTTP_WORD: Final = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 
 
 class HttpHandler(Struct, frozen=True):
-    """Where the document is sent."""
+    """The URL and request options with which a watch's result is sent."""
 
     url: str
     method: str
@@ -33,7 +36,7 @@ class HttpHandler(Struct, frozen=True):
 
 
 class Plan(Struct, frozen=True):
-    """``handler`` is the arguments of a program, a line for the shell, or a URL with its options. Its text has no secrets."""
+    """A validated watch. ``handler`` is a program's argument list, a shell command, or an HTTP request. The ``repr`` shows no secrets."""
 
     watched: Watched
     handler: tuple[str, ...] | str | HttpHandler
@@ -81,7 +84,7 @@ class _Written(Struct, forbid_unknown_fields=True):
 
 
 def read_plan(table: object) -> Plan:
-    """Raises ``ValueError`` with the mistake."""
+    """Converts one table of the ``watches`` setting. Raises ``ValueError`` with the reason if it is invalid."""
     try:
         written = msgspec.convert(_plain(table), _Written)
         msgspec.json.encode(written)  # raises ValueError for a text that is not Unicode
@@ -99,7 +102,7 @@ def read_plan(table: object) -> Plan:
 
 
 def _plain(value: Any, name: str = "") -> Any:
-    """Removes nulls, and the list around a single block, as tools write it that convert HCL to JSON."""
+    """Removes nulls, and unwraps a single block from the list in which HCL-to-JSON converters put it."""
     if name in ("http_handler_config", "header") and isinstance(value, list) and len(value) == 1:
         value = value[0]
     return {key: _plain(inner, key) for key, inner in value.items() if inner is not None} if isinstance(value, Mapping) else value

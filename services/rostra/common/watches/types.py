@@ -1,4 +1,7 @@
-"""What can be watched: one row of ``TYPES`` for each type. Only the standard library, because ``rostra watch`` imports it."""
+"""The watch types: ``TYPES`` maps each to its parameters and to its blocking query of the HTTP API.
+
+This module uses only the standard library, because ``rostra watch`` imports it.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +13,11 @@ from rostra.common.text.typed_text import as_written
 from rostra.errors import BadRequest
 
 View: TypeAlias = tuple[str, Mapping[str, str | Sequence[str]]]
-"""Path and parameters of a blocking query."""
+"""The path and the parameters of a blocking query."""
 
 
 class Watched(NamedTuple):
-    """The names are those of the flags and of the keys in a configuration."""
+    """What a watch observes. The fields have the names of the flags of ``rostra watch``, and of the keys in a configuration file."""
 
     type: str
     service: str = ""
@@ -28,8 +31,11 @@ class Watched(NamedTuple):
 
 
 class WatchType(NamedTuple):
-    """``parameters``: the fields of ``Watched`` that the type has. ``view`` reads them, and raises ``BadRequest`` for wrong ones.
-    ``document`` makes what the handler gets from a response of the agent."""
+    """One type of watch.
+
+    ``parameters`` names the fields of ``Watched`` that apply to it. ``view`` builds the query from them, and raises ``BadRequest`` for
+    invalid ones. ``document`` converts the agent's response to the handler's input.
+    """
 
     parameters: tuple[str, ...]
     view: Callable[[Watched], View]
@@ -37,7 +43,7 @@ class WatchType(NamedTuple):
 
 
 def _keys(records: Sequence[Mapping[str, Any]] | None) -> list[dict[str, Any]] | None:
-    """The fields of a key in the order and form that programs know from Consul."""
+    """Returns the keys with their fields in the order and form that handlers know from Consul."""
     names = ("Key", "CreateIndex", "ModifyIndex", "LockIndex", "Flags", "Value", "Session")
     return [{name: record.get(name, "") for name in names} for record in records] if records else None
 
@@ -59,7 +65,7 @@ def _path_of_key(watched: Watched, parameter: str) -> str:
 
 
 def _health(what: str, name: str) -> str:
-    """A service may be called anything, also ``..``."""
+    """Returns the path of a health endpoint. Dots are escaped in a name such as ``..``, which is a valid service name."""
     return f"/v1/health/{what}/{quote(name, safe='') if name.strip('.') else name.replace('.', '%2E')}"
 
 
@@ -86,7 +92,8 @@ TYPES: Final[Mapping[str, WatchType]] = {
 
 
 def view_of(watched: Watched) -> View:
-    """Raises ``BadRequest`` for an unknown type, for a missing parameter, and for one that belongs to another type."""
+    """Returns the blocking query for a watch. Raises ``BadRequest`` for an unknown type, a missing parameter, or a parameter of another
+    type."""
     if not watched.type:
         raise BadRequest("Watch type must be specified; see rostra watch -h", field="type")
     found = TYPES.get(watched.type)

@@ -1,6 +1,6 @@
-"""Short calls of a catalog's methods, several in one message (docs/design/channels.md#call-batching).
+"""Batches short calls to a catalog into shared messages (docs/design/channels.md#call-batching).
 
-``limits``   the sizes that both sides keep to, and the calls that go first
+``limits``   the size limits of both sides, and the calls that have priority
 ``calling``  the caller's side: when a stream is open, and the calls on it
 ``serving``  the listener's side: runs each call with the listener's own methods
 """

@@ -1,6 +1,7 @@
-"""Sends the calls of one turn of the event loop in one message, while there is a stream for them. Without one, the caller calls directly.
+"""The client side of call batching: sends the short calls of one event loop iteration in one message of a ``BatchService`` stream.
 
-So a connection that fails, and a server of an older version, meet only direct calls, whose errors say whether they have reached the server.
+While no such stream is open, the caller makes direct calls. So a failing connection, or a server of an older version, sees only direct
+calls, whose errors say whether they reached the server.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ from rostra.errors import RostraError, Timeout, Unavailable
 from rostra.v1 import batch_pb2, batch_pb2_grpc
 
 BUSY_S: Final = 1.0
-"""A stream is opened for the second call within this time. So an agent that seldom asks costs its server nothing in between."""
+"""A stream is opened on the second call within this time. So an agent that makes few calls costs its server nothing in between."""
 STREAM_S: Final = 30.0
-"""How long a stream takes calls. The next one has the certificates of that time, and finds out whether the server was upgraded."""
+"""How long a stream accepts calls. The next stream uses the then current certificates, and discovers whether the server was upgraded."""
 RENEW_SHARE: Final = 2 / 3
-"""The next stream is opened after this part of that time, because direct calls in between could overload a busy server."""
+"""The next stream is opened after this fraction of ``STREAM_S``, because direct calls between two streams could overload a busy server."""
 MAX_UNANSWERED: Final = 4
-"""With more unanswered messages, the sender pauses."""
+"""The sender pauses when more messages than this have had no result yet."""
 MAX_PAUSE_S: Final = 0.25
 LOST: Final = "the server was lost during the call: connection reset"
 
@@ -42,7 +43,7 @@ _CODES: Final = {code.value[0]: code for code in grpc.StatusCode}
 
 
 class Batches:
-    """The stream to the server that was called last."""
+    """Manages the batch stream to the most recently called server: opens it when calls are frequent, and renews it before it retires."""
 
     def __init__(self) -> None:
         self._channel: aio.Channel | None = None
@@ -52,7 +53,7 @@ class Batches:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def stream_to(self, channel: aio.Channel) -> BatchStream | None:
-        """The stream for a call that is made now. None: call directly."""
+        """Returns the stream to use for a call now, or None if the caller must call directly."""
         if self._stream and self._next and (self._next.has_room or self._stream.is_retired or channel is not self._channel):
             self._stream.retire()
             self._stream, self._next = self._next, None
@@ -74,24 +75,25 @@ class Batches:
 
     def _open(self, channel: aio.Channel) -> BatchStream:
         stream = BatchStream(channel)
-        task = asyncio.create_task(stream.run(), name="calls in batches", context=contextvars.Context())  # without a token
+        # an empty context, so that the stream has no token
+        task = asyncio.create_task(stream.run(), name="calls in batches", context=contextvars.Context())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return stream
 
 
 def fits(request: bytes) -> bool:
-    """Whether a call of the present task with this request can be in a batch."""
+    """Whether a call of the current task with this request can be in a batch."""
     metadata = TOKEN.get() + CLIENT.get()
     return len(request) + len(metadata) <= MAX_REQUEST_BYTES and metadata.isascii()
 
 
 class BatchStream:
-    """One stream of BatchService. Its calls act for the token of the present task, and raise ``rostra.errors``."""
+    """One stream of BatchService. Its calls act for the token of the current task, and raise ``rostra.errors``."""
 
     def __init__(self, channel: aio.Channel) -> None:
         self.is_retired = False
-        """It takes no more calls, and closes after the last one."""
+        """Whether the stream accepts no more calls. It closes after the last one finishes."""
         self.ends_soon = False
         self._stub: Any = batch_pb2_grpc.BatchServiceStub(channel)
         self._is_open = False
@@ -101,7 +103,7 @@ class BatchStream:
         self._unsent: dict[int, batch_pb2.CarriedCall] = {}
         self._cancelled: list[int] = []
         self._unanswered: deque[tuple[int, float]] = deque()
-        """The first call and the time of each message that the server may not have read yet."""
+        """The first call number and the send time of each message that the server may not have read yet."""
         self._news = asyncio.Event()
         self._deadlines: Deadlines[int] = Deadlines(lambda number: self._fail(number, Timeout(NO_RESPONSE)))
 
@@ -110,7 +112,7 @@ class BatchStream:
         return self._is_open and len(self._results) < MAX_OPEN - MAX_CALLS
 
     async def call(self, path: str, request: bytes, timeout_s: float) -> bytes:
-        """The response of a unary method."""
+        """Returns the response of a unary method."""
         number, is_done = self._begin(path, request, timeout_s), False
         try:
             result = await self._results[number]
@@ -126,7 +128,8 @@ class BatchStream:
             self._end(number, is_done=is_done)
 
     async def answers(self, path: str, request: bytes) -> AsyncGenerator[bytes, None]:
-        """The responses of a method that streams, and that ends by itself: the first ones come together. Begin to read it at once."""
+        """Yields the responses of a streaming method that finishes on its own. The first responses arrive together. The caller must start
+        reading immediately."""
         number, is_done = self._begin(path, request, 0.0), False
         try:
             result = await self._results[number]
@@ -147,7 +150,7 @@ class BatchStream:
         self._news.set()
 
     async def run(self) -> None:
-        """Runs until the stream has ended. If the server offers none, its calls go directly for ``STREAM_S``."""
+        """Runs the stream until it closes. If the server has no ``BatchService``, calls are made directly for ``STREAM_S``."""
         loop = asyncio.get_running_loop()
         timer, renew_at = loop.call_later(STREAM_S, self.retire), loop.time() + STREAM_S * RENEW_SHARE
         call, why, is_offered = None, LOST, True
@@ -179,8 +182,11 @@ class BatchStream:
                 call.cancel()
 
     async def _send(self, call: Any) -> None:
-        """A write ends when the transport has the message, not the server. So the sender pauses for a part of the server's delay, and a
-        backlog consists of few, large messages."""
+        """Sends the queued calls and cancellations in batches.
+
+        A write completes when the transport has the message, not when the server has it. So the sender pauses for a fraction of the
+        server's delay, which turns a backlog into few, large messages.
+        """
         clock = asyncio.get_running_loop().time
         try:
             while self._results or not self.is_retired:
@@ -221,7 +227,8 @@ class BatchStream:
             waiting.set_exception(error)
 
     def _end(self, number: int, *, is_done: bool) -> None:
-        """``is_done``: the server has ended the call. Otherwise it is cancelled there, or not sent."""
+        """Forgets a call. Unless the server has finished it (``is_done``), the call is cancelled there, or dropped if it is still
+        unsent."""
         del self._results[number]
         self._deadlines.discard(number)
         if not is_done and self._urgent.pop(number, None) is None and self._unsent.pop(number, None) is None:
@@ -230,6 +237,7 @@ class BatchStream:
             self._news.set()
 
     async def _rest(self, ticket: bytes, timeout_s: float | None) -> AsyncGenerator[bytes, None]:
+        """Yields the responses that did not fit into a call's result. ``ticket`` is the server's handle for them."""
         call = None
         try:
             call = self._stub.FetchRest(batch_pb2.FetchRestRequest(ticket=ticket), timeout=timeout_s)
@@ -243,6 +251,6 @@ class BatchStream:
 
 
 def _error(result: batch_pb2.CarriedResult) -> RostraError:
-    """The error that a direct call with this status raises."""
+    """Returns the error that a direct call with this status raises."""
     trailing = aio.Metadata((DETAIL_KEY, result.detail)) if result.detail else aio.Metadata()
     return error_from_rpc(aio.AioRpcError(_CODES.get(result.code, grpc.StatusCode.UNKNOWN), aio.Metadata(), trailing, result.text))

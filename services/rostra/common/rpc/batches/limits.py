@@ -1,17 +1,18 @@
-"""The sizes that both sides of a stream of batches keep to (``batch.proto``), and the calls that go first."""
+"""The size limits that both sides of a batch stream observe (``batch.proto``), and the calls that have priority."""
 
 from __future__ import annotations
 
 from typing import Final
 
 MAX_CALLS: Final = 64
-"""In one message. A listener starts them in one turn of its event loop."""
+"""The most calls in one message. A listener starts them in one iteration of its event loop."""
 MAX_OPEN: Final = 1000
-"""Calls in progress on one stream: as many as a connection has direct ones."""
+"""The most calls in progress on one stream. It equals the limit of direct calls on one connection."""
 MAX_REQUEST_BYTES: Final = 8192
-"""Of one call, with its token and the address of its client."""
+"""The maximum size of one call's request, including its token and its client's address."""
 URGENT: Final = frozenset(
     {"/rostra.v1.SessionService/RenewSession", "/rostra.v1.SessionService/RenewSessions"}
     | {"/rostra.v1.AgentlessService/SendHeartbeat", "/rostra.v1.AgentlessService/ReportReplica"}
 )
-"""These overtake other calls in both directions, because a late one costs its client a lock, or its place in DNS."""
+"""The methods that overtake other calls in both directions, because a late renewal or heartbeat costs its client a lock or its DNS
+record."""

@@ -1,4 +1,8 @@
-"""BatchService: runs the calls of a batch with the methods of a listener, behind all its rules. Each has a task, as a direct call has."""
+"""The server side of call batching: ``BatchService`` receives many short calls in one message, and runs each in its own task, through the
+same handlers and checks as a direct call.
+
+If a call's responses are too large for its result, the result carries a *ticket*: a random handle with which the client fetches the rest.
+"""
 
 from __future__ import annotations
 
@@ -28,19 +32,21 @@ from rostra.v1 import batch_pb2, batch_pb2_grpc
 log = logging.getLogger("rostra.rpc")
 
 RESULT_BYTES: Final = 128 * 1024
-"""Further answers of a call are fetched by a call of their own, so that they hold up no other result."""
+"""The most response bytes in one result. The client fetches further responses with ``FetchRest``, so that they delay no other result."""
 MESSAGE_BYTES: Final = 512 * 1024
-"""A message ends with the result that exceeds this."""
+"""A message is complete once its results exceed this size."""
 MAX_RUNNING: Final = 10_000
-"""Calls in progress on all streams of a listener: as many as it has direct ones."""
+"""The most calls in progress on all streams of a listener. It equals the listener's limit of direct calls."""
 TICKET_BYTES: Final = 16
 
 Metadata = tuple[tuple[str, Any], ...]
 
 
 def with_batches(handlers: Handlers, services: Collection[str]) -> Handlers:
-    """The same methods, and BatchService for those of these services (full names) that take a single request. Pass the finished table of
-    a listener: a rule that is added later does not apply in a batch."""
+    """Returns the handlers plus a ``BatchService`` for those methods of ``services`` (full names) that take a single request.
+
+    Pass a listener's final table, because a check that is added later would not apply in a batch.
+    """
     carried = {path: each for path, each in handlers.methods.items() if path.split("/")[1] in services and not each.request_streaming}
     served = Handlers(handlers.methods)
     if carried:
@@ -49,7 +55,7 @@ def with_batches(handlers: Handlers, services: Collection[str]) -> Handlers:
 
 
 class _Status(aio.AbortError):
-    """Ends a call."""
+    """Raised to abort a call with a status."""
 
     def __init__(self, code: grpc.StatusCode, text: str, trailing: Metadata = ()) -> None:
         super().__init__(text)
@@ -63,7 +69,7 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
         self.methods = handlers.methods
         self.running = 0
         self.unfetched: dict[bytes, _Call] = {}
-        """By ticket."""
+        """The calls whose remaining responses have not been fetched yet, by ticket."""
         self.deadlines: Deadlines[_Call] = Deadlines(_Call.expire)
         self._turn = asyncio.Lock()
         self._started = 0
@@ -93,7 +99,8 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
             await end_call(context, call.status.code, call.status.text, call.status.trailing)
 
     async def take_turn(self, calls: int) -> None:
-        """Waits until these calls may start. However many streams there are, a turn of the event loop starts only about one full batch."""
+        """Waits until these calls may start. However many streams there are, one iteration of the event loop starts only about one full
+        batch."""
         async with self._turn:
             self._started += calls
             if self._started > MAX_CALLS:
@@ -102,7 +109,8 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
 
 
 class _Stream:
-    """The calls of one stream. A call keeps its place until its result is sent, so a caller that does not read is not read either."""
+    """The calls of one stream. A call holds its slot until its result is sent, so the server stops reading from a client that does not read
+    its results."""
 
     def __init__(self, listener: BatchServicer, context: Any) -> None:
         self.listener = listener
@@ -139,7 +147,7 @@ class _Stream:
         self._has_results.set()
 
     async def next_results(self) -> batch_pb2.CarryResponse | None:
-        """Waits for results. None: the stream ends."""
+        """Waits for results and returns them in one message, or None when the stream is closing."""
         while not self._results:
             if self._is_over:
                 return None
@@ -166,7 +174,7 @@ class _Stream:
 
 
 class _Call:
-    """One call, and the context that its method gets. Only the peer is that of the stream."""
+    """One call of a batch. It also serves as the gRPC context of its method; only the peer comes from the stream."""
 
     __slots__ = ("_deadline", "_is_urgent", "_metadata", "_result", "_stream", "rest", "status", "task")
     takes_long_errors = True
@@ -179,9 +187,10 @@ class _Call:
         self._result = batch_pb2.CarriedResult(number=asked.number)
         self._deadline = loop.time() + asked.timeout_ms / 1000 if asked.timeout_ms else None
         self.rest: Pipe[bytes] | None = None
-        """The responses behind those of the result."""
+        """The responses that did not fit into the result."""
         self.status: _Status | None = _GIVEN_UP
-        """None only when the method has ended well, so that a part of a list is never taken for the whole."""
+        """The call's final status. It is None only after the method has succeeded, so that a partial list is never taken for a complete
+        one."""
         self.task = loop.create_task(self._run(listener.methods.get(path), asked.request, asked.trace))
         self.task.add_done_callback(self._ended)
         listener.running += 1
@@ -215,7 +224,7 @@ class _Call:
             self._finish(status.with_traceback(None))
         except PipeClosed:
             return
-        except Exception:  # the methods convert their errors, so this is a defect in a rule of the listener
+        except Exception:  # the methods convert their errors, so this is a defect in one of the listener's checks
             log.exception("rpc failed")
             self._finish(_Status(grpc.StatusCode.INTERNAL, "internal error"))
         else:
@@ -223,7 +232,7 @@ class _Call:
         finally:
             step.trace = ""
         if self.rest is not None:
-            await asyncio.get_running_loop().create_future()  # it keeps its place until the rest is fetched
+            await asyncio.get_running_loop().create_future()  # hold the call's slot until the rest is fetched
 
     async def _answer(self, handler: Any, data: bytes) -> None:
         if handler is None:
@@ -261,7 +270,7 @@ class _Call:
         await self.rest.send(response)
 
     def _finish(self, status: _Status | None) -> None:
-        if self.status is not _GIVEN_UP:  # it has ended already
+        if self.status is not _GIVEN_UP:  # already finished
             return
         self.status = status
         if self.rest is not None:
@@ -277,7 +286,7 @@ class _Call:
         listener.running -= 1
         listener.deadlines.discard(self)
         listener.unfetched.pop(self._result.ticket, None)
-        self._finish(_GIVEN_UP)  # a method is also cancelled if the channel closes on which it has passed the call on
+        self._finish(_GIVEN_UP)  # a method is also cancelled if the channel on which it forwarded the call closes
         self._stream.forget(self._result.number)
 
 
