@@ -1,4 +1,4 @@
-"""The text that an agent prints at start."""
+"""Formats the banner that an agent prints at startup: its name, roles, addresses and encryption settings."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ IN_USE: Final = "in use"
 
 
 def banner(settings: Settings, identity: Identity) -> str:
-    """Returns several lines in Consul's layout."""
+    """Returns the banner of ``rostra agent``, in Consul's layout."""
     ports, addresses = settings.ports, settings.addresses
     agents = settings.tls.internal_rpc
     has_gossip_key = bool(settings.gossip.encrypt) or settings.admission.is_on
@@ -47,7 +47,7 @@ def banner(settings: Settings, identity: Identity) -> str:
 
 
 def dev_role_banner(settings: Settings) -> str:
-    """Returns the addresses of ``rostra ROLE -dev``. They are printed before the process waits for other roles."""
+    """Returns the banner of ``rostra ROLE -dev``, which lists its addresses. It is printed before the process waits for other roles."""
     roles, ports, addresses = settings.roles, settings.ports, settings.addresses
     listeners = {
         "gateway": [("HTTP", addresses.http, ports.http), ("HTTPS", addresses.https, ports.https), ("gRPC", addresses.grpc, ports.grpc)],
@@ -63,7 +63,10 @@ def dev_role_banner(settings: Settings) -> str:
 
 
 def _is_taken(settings: Settings, name: str) -> bool:
-    """Whether the process will start without this default port on one of its addresses. The banner precedes the listeners."""
+    """Whether the port ``name`` was left at its default and is in use on one of its addresses, so that the process will start without it.
+
+    The port is probed here because the banner is printed before the listeners open.
+    """
     if name not in settings.ports.unasked or (number := getattr(settings.ports, name)) <= 0:
         return False
     kinds = (socket.SOCK_STREAM, socket.SOCK_DGRAM) if name == "dns" else (socket.SOCK_STREAM,)

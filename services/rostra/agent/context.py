@@ -1,4 +1,8 @@
-"""What every builder takes, and what it returns."""
+"""The argument (``ProcessContext``) and the results (``Component``, ``Service``) of the functions in ``compose`` that build the roles.
+
+A *part* is anything that the process starts, runs and stops. A *hint* is a change counter that a service publishes, so that a gateway can
+detect a change without calling that service.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ R_co = TypeVar("R_co", bound=Role, covariant=True)
 
 
 class ProcessContext(Struct, frozen=True, kw_only=True):
-    """The facts of a process, which are known before any service is built."""
+    """The settings, identity and shared objects of a process. All are available before any service is built."""
 
     settings: Settings
     """The settings at startup. ``reloader`` provides later values."""
@@ -75,11 +79,11 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
         return self.directory.ports(role) if self.directory is not None else OWN_PORTS
 
     def own_hint(self, role: str) -> Hint:
-        """Creates the hint of a service in this process. It is shared unless the gateway runs here too."""
+        """Creates the change counter of a service in this process. Other processes can read it, unless the gateway runs in this one."""
         return Hint(role, None if self.wiring.is_here("gateway") else self.path, self.publishers)
 
     def hint_of(self, role: str) -> HintReader | None:
-        """Creates a reader for the hint of a service, if that may run in another process on this host."""
+        """Creates a reader for the change counter of a service that may run in another process on this host. Otherwise returns None."""
         if self.path is None or self.wiring.is_here(role) or (role == "consensus" and not self.identity.server):
             return None
         return HintReader(role, self.path, self.publishers)
@@ -116,9 +120,9 @@ class Component(Struct, frozen=True, kw_only=True):
     """The result of a builder."""
 
     parts: Sequence[Role] = ()
-    """What the process runs, in order of start."""
+    """The parts that the process runs, in start order."""
     handlers: Handlers = field(default_factory=Handlers)
-    """The gRPC methods that it offers."""
+    """The gRPC methods that the component serves."""
     measures: Mapping[str, Measure] = {}
     """The delays that ``rostra.agent.vitals`` monitors, by kind of problem."""
 
@@ -128,11 +132,11 @@ class Service(Component, Generic[R_co], frozen=True, kw_only=True):
 
     role: R_co
     hint: Hint | None = None
-    """Counts its changes, for a gateway in this process."""
+    """The service's change counter, for a gateway in this process."""
 
 
 def combine(*components: Component | None) -> Component:
-    """Joins the components in this order, and skips None."""
+    """Merges the components into one, in the given order, and skips None."""
     present = [each for each in components if each is not None]
     return Component(
         parts=tuple(part for each in present for part in each.parts),
@@ -142,7 +146,7 @@ def combine(*components: Component | None) -> Component:
 
 
 def readiness_of(*services: Service[Role] | None) -> Readiness:
-    """Returns what gRPC health checks report for these services."""
+    """Returns a readiness function for each gRPC service of these roles, for use by gRPC health checks."""
     roles = [each.role for each in services if each is not None]
     return {f"rostra.v1.{name}": partial(getattr, role, "ready") for role in roles for name in SERVICES_OF[role.name]}
 

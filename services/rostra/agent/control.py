@@ -1,4 +1,8 @@
-"""Control of the process over AgentService: identity, statistics, join, leave, reload. Implements ``Agent`` of the local role."""
+"""The process operations behind AgentService: identity, statistics, join, leave and reload.
+
+``Control`` implements the ``Agent`` protocol of the local role. A node may consist of several processes, so some operations are passed on
+to the other ones as a ``ProcessOrder``.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,7 @@ STOP_ANYWAY: Final = "The server keeps serving. To stop it anyway, send SIGTERM 
 
 
 class Control:
-    """The node as AgentService sees it. ``authorize`` checks the permission for an operation on the whole cluster."""
+    """Performs the operations of AgentService on this node. ``authorize`` checks the permission for a cluster-wide operation."""
 
     version = VERSION
 
@@ -56,7 +60,7 @@ class Control:
         self._consensus = _consensus_at(process.wiring.channel("consensus")) if has_consensus else None
         self._leaving: asyncio.Task[None] | None = None
         self._is_committed_to_leave = False
-        """Raft can no longer refuse the leave."""
+        """Whether the leave has progressed so far that Raft can no longer refuse it."""
         self._ending: asyncio.Task[None] | None = None
 
     def config_json(self) -> str:
@@ -73,7 +77,8 @@ class Control:
         return self.node.logs(level, as_json=as_json)
 
     async def stats(self) -> Mapping[str, Mapping[str, str]]:
-        """Returns the numbers of all roles of the node. Gossip is also asked by itself, because it may be of an older version."""
+        """Returns the statistics of all roles of the node. Gossip is also queried directly, because its process may be of an older
+        version."""
         groups: dict[str, dict[str, str]] = {
             "build": {"version": VERSION, "python": platform.python_version(), "prerelease": ""},
             "runtime": {
@@ -109,13 +114,17 @@ class Control:
 
     @property
     def is_leaving(self) -> bool:
-        """Whether this process or another one has begun to take the node out of the cluster."""
+        """Whether this process or another one has started to take the node out of the cluster."""
         return self._is_committed_to_leave or self.node.own.is_leaving
 
     async def leave(self, *, is_for_all: bool = True) -> None:
-        """Leaves the cluster; further calls wait for the first. The process stops shortly after the callers have their response. With
-        ``is_for_all``, the node's other processes stop too, and the node stays out until it is told to join. A signal stops only its
-        own process, and does so even if Raft refuses to remove the server. With ``is_for_all``, that raises ``RemovalRefused``."""
+        """Leaves the cluster, and stops the process shortly after the callers have their response. Concurrent calls wait for the first.
+
+        With ``is_for_all`` (a leave command), the node's other processes stop too, and the node stays out until it is asked to join. If
+        Raft refuses to remove the server, this raises ``RemovalRefused``.
+
+        Without it (a signal), only this process stops, and it does so even if Raft refuses.
+        """
         if self._leaving is None:
             self._leaving = asyncio.create_task(self._leave(is_for_all), name="leave")
         try:
@@ -123,10 +132,10 @@ class Control:
         except RemovalRefused:
             if is_for_all:
                 raise
-            await self.leave(is_for_all=False)  # the signal came during the attempt of a command
+            await self.leave(is_for_all=False)  # the signal arrived while a leave command was in progress
 
     async def stop(self) -> None:
-        """Ends the process without leaving the cluster. A leader first transfers its leadership; the process ends even if this fails."""
+        """Stops the process without leaving the cluster. A leader first transfers its leadership; the process stops even if that fails."""
         roles = self._process.settings.roles
         is_needed_to_lead = not roles.observer if roles.run[0] == "catalog" else roles.run[0] not in WITHOUT_LISTENER
         try:
@@ -161,7 +170,7 @@ class Control:
             if is_member and (is_for_all or not alone):
                 is_member = await self._leave_raft(is_for_all)
             self._is_committed_to_leave = True
-            if is_for_all:  # beforehand, because a process with only gossip ends as soon as it has left
+            if is_for_all:  # notify them first, because a process with only gossip exits as soon as it has left
                 told = await self.node.order(ProcessOrder(leaving_ms=round(stay_s * 1000)))
                 if told.missed:
                     log.warning("some processes of this node cannot be stopped from here", extra={"processes": told.missed_text})
@@ -171,7 +180,7 @@ class Control:
         except RemovalRefused:
             self._leaving = None
             raise
-        finally:  # after any other failure, the process must end
+        finally:  # after any other failure, the process must exit
             if self._leaving is not None:
                 self._ending = asyncio.create_task(self._end_after(stay_s, is_for_all), name="end")
 
@@ -187,7 +196,11 @@ class Control:
             return isinstance(error, RemovalRefused)
 
     async def _remove_from_raft(self, is_for_all: bool) -> bool:
-        """Calls consensus directly if it can. A command also stops a consensus that only gossip reaches, so it must ask that one too."""
+        """Removes this server from Raft, and returns whether it is still a member.
+
+        Calls consensus directly if possible. A leave command also stops a consensus process that is reachable only through gossip, so in
+        that case the process is ordered to remove the server itself.
+        """
         consensus = self._consensus
         if consensus is None and is_for_all:
             consensus = await self._find_consensus()
@@ -201,7 +214,10 @@ class Control:
         return await self._order_removal() if is_for_all and self._consensus_processes() else False
 
     async def _order_removal(self) -> bool:
-        """Makes consensus remove the server itself. Raises ``RemovalRefused`` unless it confirms that, or is down by then."""
+        """Orders the node's consensus process to remove the server, and returns whether it is still a member.
+
+        Raises ``RemovalRefused`` if that process does not confirm the order, or ``Unavailable`` if it is down by then.
+        """
         outcomes = await self.node.order(ProcessOrder(leave_raft=True))
         for outcome in outcomes.done.values():
             if outcome.HasField("stays_in_raft"):
@@ -211,13 +227,16 @@ class Control:
         raise Unavailable("consensus is down")
 
     def _consensus_processes(self) -> list[str]:
-        """Returns the names of the other processes with consensus that are not known to have ended."""
+        """Returns the names of the other processes with consensus that are not known to have exited."""
         ended = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
         listed = (each for each in self.node.listed() if "consensus" in each.roles and each.state not in ended)
         return [each.name for each in listed if each.id != self.node.own.id]
 
     async def leave_raft_on_order(self) -> bool:
-        """Removes the server for another process of the node. Returns whether it is still a member. Raises ``RemovalRefused``."""
+        """Removes the server from Raft on the order of another process of the node. Returns whether it is still a member.
+
+        Raises ``RemovalRefused`` if Raft keeps the server as a voter.
+        """
         assert self._consensus is not None
         try:
             return await leave_raft(self._consensus, self.identity.id)
@@ -228,7 +247,7 @@ class Control:
             return False
 
     async def _find_consensus(self) -> Consensus | None:
-        """Finds consensus without ``-consensus``: in the data directory, or in the node's process list."""
+        """Returns a consensus client when ``-consensus`` is not set, by searching the data directory and then the node's process list."""
         path, wiring = self._process.path, self._process.wiring
         if path is not None and await on_disk((path / "consensus.sock").is_socket):
             return _consensus_at(wiring.socket(path / "consensus.sock"))

@@ -38,7 +38,7 @@ class Consensus(Protocol):
 
 
 class RemovalRefused(Conflict):
-    """Raft has kept a server as a voter, so its stop could end the quorum. The text is the last reason."""
+    """Raft still has the server as a voter, so stopping it could break the quorum. The message is the reason of the last failed attempt."""
 
 
 async def leave_raft(consensus: Consensus, node_id: str) -> bool:
@@ -80,7 +80,10 @@ async def _remove(consensus: Consensus, own: RaftMember) -> None:
 
 
 async def pass_on_vote(consensus: Consensus, node_id: str) -> None:
-    """Lets a learner replace a joining dev agent that is the only voter. Otherwise its stop would empty the agents that it has joined."""
+    """Promotes a learner and then leaves Raft, if this server is the only voter.
+
+    Used by a dev agent that has joined other dev agents. They would otherwise lose all data when it stops.
+    """
     try:
         members = (await consensus.get_configuration()).members
         learners = [member for member in members if not member.voter and member.match_index and member.last_contact_ms is not None]

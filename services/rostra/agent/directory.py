@@ -32,8 +32,11 @@ MAX_OF_A_ROLE: Final = 16
 
 
 class DataDirectory:
-    """The data directory of a process. The process locks the part of each of its roles until it ends. Processes with only the
-    roles gateway and dns keep nothing, so several can run: the second gateway has the name ``gateway-2``."""
+    """The data directory of a process, which holds a lock for each of its roles until it exits.
+
+    Processes that run only the gateway and dns roles store nothing, so several can share the directory. Each gets its own name: the second
+    gateway is ``gateway-2``.
+    """
 
     def __init__(self, path: Path, roles: Sequence[str]) -> None:
         self.path = path
@@ -85,7 +88,7 @@ class DataDirectory:
         replace_file(file, content)
 
     def name(self, role: str) -> str:
-        """Returns the name that tells this process from others with the same role."""
+        """Returns the name that distinguishes this process from others with the same role."""
         return self._names.get(role, role)
 
     def socket(self, role: str) -> str:
@@ -93,7 +96,7 @@ class DataDirectory:
         return f"unix:{self.path / self.name(role)}.sock"
 
     def ports(self, role: str) -> Ports:
-        """Returns what opens the ports of the role, together with its other processes if it may have any."""
+        """Returns the object that opens the role's client ports. If several processes may run the role, it shares the ports with them."""
         if role not in self._names:
             return OWN_PORTS
         if role not in self._ports:
@@ -101,7 +104,7 @@ class DataDirectory:
         return self._ports[role]
 
     def release(self) -> None:
-        """Releases the locks before the end of the process, at which the system releases them."""
+        """Releases the locks and the shared ports now. Otherwise the operating system releases them when the process exits."""
         while self._ports:
             self._ports.popitem()[1].close()
         for lock in self._locks:

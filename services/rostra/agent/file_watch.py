@@ -1,4 +1,4 @@
-"""``auto_reload_config``: reloads when a configuration file or a certificate has changed."""
+"""Implements ``auto_reload_config``: polls the configuration files and certificates, and reloads when one has changed."""
 
 from __future__ import annotations
 
@@ -15,10 +15,11 @@ from rostra.config.settings import Settings
 LOOK_S: Final = 1.0
 
 Stamps = Mapping[Path, tuple[int, ...]]
+"""The inode, size, mtime and ctime of each file."""
 
 
 def certificate_files(settings: Settings) -> list[Path]:
-    """Returns the certificates, keys and authorities of all sections, and the files for etcd."""
+    """Returns the certificates, keys and CA files of all TLS sections, and the files for etcd."""
     tls, etcd = settings.tls, settings.etcd
     files = [Path(name) for name in (etcd.ca_file, etcd.cert_file, etcd.key_file, etcd.password_file) if name]
     for section in (tls.https, tls.grpc, tls.internal_rpc):
@@ -29,7 +30,8 @@ def certificate_files(settings: Settings) -> list[Path]:
 
 
 def stamps_of(files: Iterable[Path]) -> Stamps:
-    """Returns values that change with the content of each file that exists. Follows links, which Kubernetes replaces in its volumes."""
+    """Returns the ``stat`` values that reveal a change, for each file that exists. Follows symlinks, which Kubernetes replaces in its
+    volumes."""
     found = {}
     for file in files:
         with contextlib.suppress(OSError):
@@ -39,13 +41,17 @@ def stamps_of(files: Iterable[Path]) -> Stamps:
 
 
 class FileWatch(Part):
-    """Looks at the files each second, which works on every file system. It reloads when two looks in a row show the same change, so that
-    a half-written file, or a certificate without its new key, is rarely read. After a reload that failed, it waits for the next change."""
+    """Polls the files every second, which works on every file system.
+
+    Reloads once two consecutive polls show the same change, so that a half-written file, or a certificate without its new key, is rarely
+    read. A failed reload is not retried until the next change.
+    """
 
     name = "file watch"
 
     def __init__(self, look: Callable[[], Awaitable[Stamps]], reload: Callable[[], Awaitable[None]], loaded: Stamps | None = None) -> None:
-        """``reload`` reports its own errors. ``loaded`` describes the files when they were read; by default, that is at ``start``."""
+        """``reload`` must report its own errors. ``loaded`` holds the stamps from when the files were read; by default, ``start`` takes
+        them."""
         self._look = look
         self._reload = reload
         self._loaded = loaded

@@ -1,4 +1,8 @@
-"""A new server waits for the other servers, and then for its own record. Neither causes a warning during ``FIRST_START_S``."""
+"""Suppresses warnings while a new server waits for its cluster to form, for at most ``FIRST_START_S``.
+
+A new server first waits for the other servers, and then for the cluster to store its record. Until then it has no leader and cannot sync.
+That is normal, and should not be reported as a *trouble* (a persistent problem that ``rostra status`` shows).
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ NEED_LEADER: Final = ("stale_views", "unsynced", "unreachable")
 
 
 class BootstrapWait(Part):
-    """Asks this server's consensus whether its bootstrap still lacks servers."""
+    """Polls this server's consensus to learn whether the bootstrap is still waiting for more servers."""
 
     name = "bootstrap wait"
 
@@ -39,9 +43,10 @@ class BootstrapWait(Part):
         self._process = process
         self._elections = Elections(process)
         self._last_seen_at = -math.inf
+        """When consensus last reported that servers are missing."""
 
     def excusing(self, measures: Mapping[str, Measure]) -> dict[str, Measure]:
-        """Returns the measures, of which those that need a leader become overdue only some time after the wait."""
+        """Returns ``measures``, wrapped so that delays that depend on a leader count only from the end of the bootstrap wait."""
         return {kind: self._excused(measure) if kind in NEED_LEADER else measure for kind, measure in measures.items()}
 
     async def run(self) -> None:
@@ -104,7 +109,7 @@ async def wait_until_writable(process: ProcessContext, hub: Hub) -> None:
 
 
 async def _wait_for_leader(hub: Hub, limit: Coroutine[None, None, None]) -> None:
-    """Also returns when ``limit`` does."""
+    """Waits until the hub knows a leader, or until the coroutine ``limit`` returns."""
     async with asyncio.TaskGroup() as tasks:
         limiting = tasks.create_task(limit, name="first start")
         while not (hub.contact.known_leader or limiting.done()):  # noqa: ASYNC110

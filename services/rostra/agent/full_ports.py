@@ -1,4 +1,7 @@
-"""Reports the ports that are at their connection limit. gRPC refuses connections silently, so those of its ports are counted here."""
+"""Reports the ports that are at their connection limit, as a metric and as a trouble (a problem that ``rostra status`` shows).
+
+gRPC refuses connections silently, so this module counts the connections to the gRPC ports itself.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +21,9 @@ from rostra.common.net.port_budgets import BUDGETS
 from rostra.common.telemetry import troubles
 
 SHOWN_S: Final = 15.0
-"""How long a port counts as full afterwards. Under a flood, the handshake timeout keeps emptying it."""
+"""How long a port is reported as full after it last was. During a flood, the handshake timeout keeps freeing connections."""
 PAUSE_FACTOR: Final = 100
-"""The pause after a count, relative to its duration. Thousands of connections take tens of milliseconds."""
+"""The pause after counting, as a multiple of the time that it took. Counting thousands of connections takes tens of milliseconds."""
 
 _FULL = Gauge("rostra_port_full", "Whether the port was at its connection limit within the last 15 s", ["port"])
 

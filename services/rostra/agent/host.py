@@ -27,13 +27,13 @@ _MEMORY: Final = {
     "hugepagesfree": "HugePages_Free", "hugepagesize": "Hugepagesize", "hightotal": "HighTotal", "highfree": "HighFree",
     "lowtotal": "LowTotal", "lowfree": "LowFree", "wired": "", "laundry": "",
 }  # fmt: skip
-"""Consul's names, and those of ``/proc/meminfo``. A value that this kernel does not have is 0."""
+"""Maps Consul's field names to those of ``/proc/meminfo``. A value that this kernel does not have is reported as 0."""
 
 _CPU: Final = {
     "vendorId": "vendor_id", "family": "cpu family", "model": "model", "physicalId": "physical id", "coreId": "core id",
     "modelName": "model name", "microcode": "microcode",
 }  # fmt: skip
-"""Consul's names, and those of ``/proc/cpuinfo``."""
+"""Maps Consul's field names to those of ``/proc/cpuinfo``."""
 
 _HOST_IDS: Final = ("/sys/class/dmi/id/product_uuid", "/etc/machine-id", "/proc/sys/kernel/random/boot_id")
 

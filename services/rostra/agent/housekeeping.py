@@ -1,7 +1,7 @@
-"""The slow timer of a process, and the chores that belong to no part: open files, lag of the event loop, garbage.
+"""The shared slow timer of a process, and its periodic chores: measuring event loop lag, collecting garbage, checking the file limit.
 
-A wake-up costs an idle process more than the work that follows it. So all that must only be looked at now and then awaits ``next_round``,
-and runs in the same turn of the event loop (docs/design/processes.md#housekeeping).
+Waking up costs an idle process more than the work that follows. All code that only needs to poll occasionally therefore awaits
+``next_round``, and so runs in the same iteration of the event loop (docs/design/processes.md#housekeeping).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ log = logging.getLogger("rostra.agent")
 
 ROUND_S: Final = 2.0
 LAG_PERIOD_S: Final = 0.5
-"""For a process that is busy, or has consensus or the catalog."""
+"""How often event loop lag is sampled in a process that is busy, or that runs consensus or the catalog."""
 GAUGES_S: Final = 10.0
 WARN_S: Final = 60.0
 """Shortest time between two warnings about open files."""
@@ -53,7 +53,7 @@ async def next_round(news: asyncio.Event | None = None) -> None:
 
 
 async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:
-    """Runs until it is cancelled. ``readiness`` says for each part whether it is ready."""
+    """Runs the periodic chores until cancelled. ``readiness`` returns for each part of the process whether it is ready."""
     loop = asyncio.get_running_loop()
     garbage, saturated = Garbage(loop.time()), SATURATIONS.keys() & readiness().keys()
     busy, shown_at, warned_at = 1.0, loop.time(), -WARN_S

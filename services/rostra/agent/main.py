@@ -78,7 +78,7 @@ T = TypeVar("T")
 
 
 def main(argv: Sequence[str], role: str | None) -> int:
-    """Runs the process until a signal, ``rostra leave`` or a failure ends it. Returns the exit code."""
+    """Runs the process until a signal, ``rostra leave`` or a failure stops it. Returns the exit code."""
     if asks_for_help(argv):
         from rostra.config.help import help_text
 
@@ -125,10 +125,12 @@ def _run(argv: Sequence[str], role: str | None) -> int:
 
 
 def _restart(argv: Sequence[str], role: str | None, manager: Manager) -> int:
-    """Replaces the process with a new one. Under a service manager it fails instead, so that the manager restarts it, unless it has
-    additional flags, which the manager would drop."""
+    """Restarts the process with ``execve``, or returns a failure exit code so that the service manager restarts it.
+
+    Under a service manager, ``execve`` is used only if the restart needs additional flags, which the manager would drop.
+    """
     if manager.restarts_in_place or not manager.listens:
-        hold_signals()  # the new program would inherit that they are ignored
+        hold_signals()  # otherwise the new process would inherit the ignored signals
         command = [sys.executable, "-P", "-m", "rostra.cli", role or "agent", *argv]
         QUEUE.flush()
         os.execve(command[0], command, initial_environment() | manager.variables)  # noqa: S606
@@ -136,7 +138,7 @@ def _restart(argv: Sequence[str], role: str | None, manager: Manager) -> int:
 
 
 class _Agent:
-    """One process, from its configuration to its exit."""
+    """The lifecycle of one agent process, from loading its configuration to its exit."""
 
     def __init__(self, argv: Sequence[str], role: str | None, manager: Manager) -> None:
         self.restart_flags: Sequence[str] | None = None
@@ -250,7 +252,7 @@ class _Agent:
         )
 
     def _with_monitors(self, context: ProcessContext, built: Composition) -> list[Role]:
-        """Returns the services, and the parts that monitor them and their files, in order of start."""
+        """Returns the services, plus the parts that monitor them and their files, in start order."""
         settings, consensus, views, remote = context.settings, built.consensus, built.views, self._remote_identity
         knows_node = context.wiring.is_here("gossip") or (remote is not None and not remote.search.is_provisional)
         checked = combine(build_checks(context, built.control, consensus, views, knows_node=knows_node), built.services)

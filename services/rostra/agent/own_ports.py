@@ -1,4 +1,4 @@
-"""Finds out whether the ports of this process are still open. It asks only the kernel, and sends nothing."""
+"""Detects whether the listening ports of this process are still open. It uses only system calls, and sends no packets."""
 
 from __future__ import annotations
 
@@ -32,12 +32,15 @@ class Port(Struct, frozen=True, order=True):
 
 
 class OwnPorts:
-    """The ports and unix sockets on which this process listens when the object is made. They are read from its descriptors, so a new kind
-    of listener needs no entry in a list."""
+    """The ports and unix sockets on which this process is listening when the object is created.
+
+    They are found by scanning its file descriptors, so a new kind of listener does not have to be registered anywhere.
+    """
 
     def __init__(self) -> None:
         ports, paths = _listeners()
-        self._ports = sorted(port for port in ports if not _is_closed(port))  # the others cannot be judged on this system
+        # a port that already seems closed cannot be monitored on this system
+        self._ports = sorted(port for port in ports if not _is_closed(port))
         self._paths = sorted(filter(os.path.exists, paths))
         self._on_all_addresses = [port for port in self._ports if is_unspecified(port.host)]
         self._had_network = bool(self._on_all_addresses) and _has_network() is True
@@ -55,7 +58,7 @@ class OwnPorts:
 
 
 def _listeners() -> tuple[set[Port], set[str]]:
-    """The ports, and the paths of unix sockets. A UDP socket counts if TCP has the same port: the others are those of clients."""
+    """Returns the listening ports and unix socket paths. A UDP socket counts only if TCP listens on the same port; others are clients."""
     tcp, udp, paths = set[Port](), set[Port](), set[str]()
     for each in own_sockets():
         with contextlib.suppress(OSError):  # a thread of gRPC has closed it
@@ -68,7 +71,7 @@ def _listeners() -> tuple[set[Port], set[str]]:
 
 
 def own_sockets() -> Iterator[socket.socket]:
-    """Yields each socket of this process. It stays the property of its owner."""
+    """Yields a temporary wrapper around each socket of this process. The caller must not close it or keep it."""
     for name in os.listdir(DESCRIPTORS) if os.path.isdir(DESCRIPTORS) else ():
         try:
             borrowed = socket.socket(fileno=int(name))
@@ -81,12 +84,12 @@ def own_sockets() -> Iterator[socket.socket]:
 
 
 def is_in_use(port: Port) -> bool:
-    """Whether some process has the port."""
+    """Whether some process has bound the port."""
     return bind_error(port.host, port.number, port.kind) == errno.EADDRINUSE
 
 
 def _is_closed(port: Port) -> bool:
-    """Whether the port could be bound again, or its address is gone. A lack of descriptors or of permissions says nothing about it."""
+    """Whether the port could be bound again, or its address is gone. Other errors, such as EMFILE or EACCES, prove nothing."""
     return bind_error(port.host, port.number, port.kind) in (0, errno.EADDRNOTAVAIL)
 
 

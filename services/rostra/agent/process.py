@@ -1,6 +1,6 @@
 """Runs a set of roles as one process: starts them in order, runs them together, stops them in reverse.
 
-An unhandled error in one role ends the process, with one line that names the role. An agent that works only in part is worse than one that
+An unhandled error in one role stops the process, with one line that names the role. An agent that works only in part is worse than one that
 has stopped.
 """
 
@@ -32,7 +32,7 @@ class Role(Protocol):
 
     @property
     def ready(self) -> bool:
-        """Readiness, not liveness: whether the role can answer requests now."""
+        """Readiness, not liveness: whether the role can serve requests now."""
         ...
 
     async def start(self) -> None:
@@ -61,8 +61,10 @@ class Listener(Protocol):
 
 
 class Process:
-    """Runs ``roles``, given in order of start, and the ``listeners`` in front of them. Those in ``client_facing`` stop first, because
-    their last requests still need the others, including the server port."""
+    """Runs ``roles``, which are given in start order, and the ``listeners`` in front of them.
+
+    The parts in ``client_facing`` stop first, because their last requests still need the other parts, including the server port.
+    """
 
     def __init__(self, roles: Sequence[Role], listeners: Sequence[Listener], client_facing: Sequence[Listener] = ()) -> None:
         self._client_facing = client_facing
@@ -85,7 +87,7 @@ class Process:
             await self._start()
             on_started()
             sys.dont_write_bytecode = True  # a late import must not write to a frozen disk
-            disable_full_collections()  # keep_house runs them while the process is idle
+            disable_full_collections()  # housekeeping runs them while the process is idle
             await self._run_roles()
         finally:
             await self._stop()
@@ -113,8 +115,10 @@ class Process:
                 await _end(task)
 
     async def _stop(self) -> None:
-        """Stops the parts that face clients, then the others, each group in reverse order of start. Each part has ended before the next one
-        stops, so that no part loses another one that it still needs."""
+        """Stops the client-facing parts and then the others, each group in reverse start order.
+
+        The parts stop one at a time, so that no part loses another one that it still needs.
+        """
         facing = [part for part in self._started if part in self._client_facing]
         for part in (*reversed(facing), *(part for part in reversed(self._started) if part not in facing)):
             if (task := self._tasks.get(part)) is not None:

@@ -27,13 +27,15 @@ T = TypeVar("T")
 
 
 class Changes(NamedTuple):
-    """The keys whose effective value has changed. Those in ``refused`` need a restart."""
+    """The configuration keys whose effective value has changed. Those in ``refused`` take effect only after a restart."""
 
     reloadable: tuple[str, ...]
     refused: tuple[str, ...]
 
 
 class _Reader(NamedTuple):
+    """The arguments of one call of ``Reloader.register``."""
+
     select: Callable[[Settings], Any]
     prepare: Callable[[Any], Callable[[], Sequence[str] | None]] | None
     commit: Callable[[Any], Awaitable[None]] | None
@@ -42,7 +44,7 @@ class _Reader(NamedTuple):
 
 
 class Reloader:
-    """The registry of all readers of reloadable settings. ``load`` reads the configuration again."""
+    """Reloads the configuration, and passes changed settings to the registered callbacks. ``load`` reads the configuration again."""
 
     def __init__(self, loaded: Loaded, load: Callable[[], Loaded], manager: Manager) -> None:
         self.loaded = loaded
@@ -61,7 +63,8 @@ class Reloader:
         apply: Callable[[T], None] | None = None,
         always: bool = False,
     ) -> None:
-        """Passes the result of ``select`` to a callback when a reload changes it, or ``always``. The callbacks run in three phases:
+        """Passes the result of ``select`` to a callback when a reload changes it, or at every reload if ``always`` is set. The callbacks
+        run in three phases:
 
         1. ``prepare`` validates the value and reads files, in a thread. It may raise, and changes nothing. It returns a function for
            phase 3, which may return further names to report as applied.
@@ -71,7 +74,8 @@ class Reloader:
         self._readers.append(_Reader(select, prepare, commit, apply, always))
 
     async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
-        """Returns the applied keys, and those that need a restart. If the caller is cancelled, the reload still completes."""
+        """Reloads the configuration. Returns the applied keys, and those that need a restart. If the caller is cancelled, the reload still
+        completes."""
         return await asyncio.shield(self._reload())
 
     async def reload_after(self, started: asyncio.Event) -> None:
@@ -81,7 +85,7 @@ class Reloader:
             await self.reload()
         except RostraError as error:
             log.error("configuration not reloaded", extra={"reason": error})
-        except Exception as error:  # it would end the file watch, and so the process
+        except Exception as error:  # otherwise it would stop the file watch, and with it the process
             log.exception("configuration not reloaded", extra={"reason": error})
 
     async def _reload(self) -> tuple[Sequence[str], Sequence[str]]:

@@ -1,4 +1,7 @@
-"""The trouble ``sandboxed``: script checks inherit a sandbox in which usual programs give wrong results (systemd.exec(5))."""
+"""Warns if script checks would inherit a systemd sandbox in which common commands give wrong results (systemd.exec(5)).
+
+The warning is the trouble ``sandboxed``. A trouble is a persistent problem that ``rostra status`` shows.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from rostra.common.telemetry import troubles
 
 
 def report_sandbox() -> None:
-    """Reports the trouble if this process has one of the restrictions that can be tried without harm. They last until it ends."""
+    """Reports the trouble if this process has one of the restrictions that are safe to probe. They last until the process exits."""
     if IS_MACOS:  # it has no systemd, but both tests would fail there
         return
     found = []

@@ -1,7 +1,8 @@
 """Lets several processes of one role serve the same ports (docs/design/processes.md#replacing-a-process).
 
-A new process gets the sockets themselves from one that runs (``SCM_RIGHTS``, unix(7)). So all have one queue of connections and one buffer
-of datagrams, and these stay when a process ends. Only processes that may use the data directory can ask: for all others the port is in use.
+A new process receives the listening sockets from a running one, over a unix socket in the data directory (``SCM_RIGHTS``, unix(7)). All
+processes thus share one accept queue and one datagram buffer, which survive when one of them exits. Only processes with access to the data
+directory can request the sockets; for all others, the port is simply in use.
 """
 
 from __future__ import annotations
@@ -21,14 +22,17 @@ from rostra.common.net.listening import Ownership, Ports, bind_path
 
 RESPONSE_S: Final = 2.0
 _ANY: Final = "any"
+"""The request that means "do you have any socket open?". Every other request is the name of one socket."""
 _YES: Final = b"y"
 _NO: Final = b"n"
 _SO_NETNS_COOKIE: Final = 71
 
 
 class SharedPorts(Ports):
-    """The ports of one process of ``role``, which has the name ``own`` in ``directory``. It answers the others in a thread, because its
-    event loop may be waiting for its own turn."""
+    """The shared ports of one process of ``role``. ``own`` is the name of that process in ``directory``.
+
+    A thread serves the requests of the other processes, because the event loop may be blocked waiting for the bind lock.
+    """
 
     can_share = True
 
@@ -37,7 +41,7 @@ class SharedPorts(Ports):
         self._role = role
         self._path = directory / f"{own}.ports"
         self._open: dict[str, socket.socket | None] = {}
-        """By kind and address. None: gRPC has the socket."""
+        """The open sockets by name (kind and address). The value is None if gRPC owns the socket."""
         self._listener = bind_path("socket for the other processes of the role", str(self._path), Ownership(mode=0o600))
         self._listener.setblocking(True)
         self._listener.listen()
@@ -75,7 +79,7 @@ class SharedPorts(Ports):
 
     @contextlib.contextmanager
     def _turn(self) -> Iterator[None]:
-        """Of two processes that start at the same time, one binds, and the other then asks it."""
+        """Holds the role's file lock. If two processes start at the same time, one binds, and the other then requests its socket."""
         lock = os.open(self._directory / f"{self._role}.turn", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             with contextlib.suppress(OSError):  # a file system without locks
@@ -88,14 +92,14 @@ class SharedPorts(Ports):
         return [path for path in sorted(self._directory.glob(f"{self._role}*.ports")) if path != self._path]
 
     def _ask(self, other: Path, name: str) -> tuple[bool, socket.socket | None]:
-        """Whether the other process serves the address, and its socket if it can give that."""
+        """Returns whether the other process serves the address ``name``, and that socket if the process can pass it on."""
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(RESPONSE_S)
             try:
                 connection.connect(str(other))
                 connection.sendall(name.encode())
                 response, descriptors, _, _ = socket.recv_fds(connection, 1, 1)
-            except OSError:  # it has ended
+            except OSError:  # that process has exited
                 return False, None
         if not descriptors:
             return response == _YES, None
@@ -133,7 +137,10 @@ class SharedPorts(Ports):
 
 
 def _is_in_own_network(given: socket.socket) -> bool:
-    """Containers can share a directory, but not a network. Only Linux 5.14 and later can tell."""
+    """Whether the socket is in the network namespace of this process. Containers can share a directory without sharing a network.
+
+    Only Linux 5.14 and later can determine this; elsewhere the result is True.
+    """
     with contextlib.suppress(OSError), socket.socket(given.family) as own:
         return given.getsockopt(socket.SOL_SOCKET, _SO_NETNS_COOKIE, 8) == own.getsockopt(socket.SOL_SOCKET, _SO_NETNS_COOKIE, 8)
     return True

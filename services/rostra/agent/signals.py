@@ -1,10 +1,10 @@
-"""Signal handlers of an agent process, from its start to its end.
+"""The signal handlers of an agent process, from startup to exit.
 
-The import of the agent and the configuration take half a second or more. In this time, the default action of SIGHUP would end the process.
-So the process calls ``hold_signals`` first, and this module imports almost nothing. ``SignalHandlers`` takes over when there is
-something to stop or to reload. ``ignore_signals`` follows when only the interpreter has to end.
+Importing the agent and loading the configuration take half a second or more, during which the default action of SIGHUP would kill the
+process. The process therefore calls ``hold_signals`` first, and this module imports almost nothing. ``SignalHandlers`` takes over once
+there is something to stop or reload. ``ignore_signals`` is called last, when only the interpreter remains to shut down.
 
-While programs may be started, all handlers are functions, not SIG_IGN, because a program would inherit SIG_IGN.
+As long as child processes may be started, all handlers are functions rather than SIG_IGN, because a child would inherit SIG_IGN.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _early_hangups: list[int] = []
 
 
 def hold_signals() -> None:
-    """Sets the handlers for startup. SIGINT, SIGTERM and SIGUSR2 end the process with code 0, because it has not done anything
+    """Sets the handlers for startup. SIGINT, SIGTERM and SIGUSR2 exit with code 0, because the process has not done anything
     yet. SIGHUP is remembered for ``SignalHandlers``. SIGUSR1 does nothing."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR2):
         signal.signal(number, lambda *_: os._exit(0))
@@ -34,8 +34,10 @@ def hold_signals() -> None:
 
 
 class SignalHandlers:
-    """Handles the signals of a running process (docs/reference/agent-lifecycle.md#start-stop-reload). ``is_agent`` is false for
-    ``rostra ROLE``, which never takes its node out of the cluster at Ctrl-C. Neither does a DNS worker."""
+    """Handles the signals of a running process (docs/reference/agent-lifecycle.md#start-stop-reload).
+
+    ``is_agent`` is false for ``rostra ROLE``. Such a process, like a DNS worker, never takes its node out of the cluster on Ctrl-C.
+    """
 
     def __init__(self, process: ProcessContext, built: Composition, manager: Manager, *, is_agent: bool) -> None:
         from rostra.agent.workers import WORKER_VARIABLE
@@ -99,7 +101,7 @@ class SignalHandlers:
 
 
 def ignore_signals() -> None:
-    """Ignores signals while the interpreter ends, so that a late signal does not change the exit code."""
+    """Ignores signals while the interpreter shuts down, so that a late signal does not change the exit code."""
     import asyncio
 
     loop = asyncio.get_running_loop()
@@ -109,4 +111,4 @@ def ignore_signals() -> None:
 
 
 def _do_nothing(*_: object) -> None:
-    """Handles a signal that must not end the process."""
+    """Handles a signal that must not terminate the process."""

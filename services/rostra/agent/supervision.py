@@ -1,11 +1,11 @@
 """Notifies the service manager that started the process: ready, reloading, stopping, alive.
 
-The protocol is systemd's (https://www.freedesktop.org/software/systemd/man/latest/sd_notify.html): datagrams of ``NAME=value`` lines to
-the socket that ``NOTIFY_SOCKET`` names. Without this variable, nothing is sent.
+The protocol is systemd's (https://www.freedesktop.org/software/systemd/man/latest/sd_notify.html): datagrams of ``NAME=value`` lines, sent
+to the socket in ``NOTIFY_SOCKET``. Without this variable, nothing is sent.
 
-The boot of the machine waits for ``READY=1``, so it must not depend on the cluster. It is sent when the ports are open, or when they stay
-closed for too long. ``STATUS=`` says whether the roles serve. Once they have served, only the event loop sends the watchdog messages, so
-these stop if the loop hangs. Before that a thread sends them too, because reading a large log may block the loop.
+The machine's boot waits for ``READY=1``, so that message must not depend on the cluster. It is sent when the ports are open, or when they
+have stayed closed for too long. ``STATUS=`` says whether the roles are serving. During startup a thread sends watchdog messages, because
+reading a large Raft log may block the event loop. Afterwards only the event loop sends them, so they stop if the loop hangs.
 """
 
 from __future__ import annotations
@@ -25,28 +25,28 @@ from rostra.common.part import Part
 log = logging.getLogger("rostra.agent")
 
 START_LIMIT_S: Final = 60.0
-"""Longest time from the start until ``READY=1``. It is below ``TimeoutStartSec`` of the units, at which the process would be killed."""
+"""The longest time from startup until ``READY=1``. It is below the units' ``TimeoutStartSec``, after which the process would be killed."""
 WAIT_LIMIT_S: Final = 5.0
-"""The same from the beginning of a wait for another process. It is enough for one that starts at the same time."""
+"""The longest delay of ``READY=1`` while waiting for another process. It suffices for a process that starts at the same time."""
 FIRST_POLL_S: Final = 0.01
-"""Interval at which the readiness of the roles is read, until they have served."""
+"""How often the readiness of the roles is polled until all of them have been ready once."""
 POLL_S: Final = 0.5
 SERVING: Final = "Serving"
-"""The status begins with this word while all roles are ready. Scripts and ``rostra.testing`` wait for it."""
+"""The status starts with this word while all roles are ready. Scripts and ``rostra.testing`` wait for it."""
 ABSTRACT: Final = "@"
 
 
 class Manager:
-    """The service manager. ``watchdog_s`` is the longest time between two watchdog messages; 0: the manager expects none."""
+    """The connection to the service manager. ``watchdog_s`` is the longest allowed time between watchdog messages, or 0 for no watchdog."""
 
     def __init__(self, path: str, watchdog_s: float = 0.0) -> None:
         self.watchdog_s = watchdog_s
         self.replaces = False
-        """Whether another process serves the same ports. It may be stopped at ``READY=1``, so this one must serve by then."""
+        """Whether another process serves the same ports. That one may be stopped at ``READY=1``, so this one must be serving by then."""
         self.restarts_in_place = False
-        """The process stops only to execute itself again, so the manager must not hear of a stop."""
+        """Whether the process is stopping only to re-execute itself. The manager is then not notified of the stop."""
         self.variables = {"NOTIFY_SOCKET": path, "WATCHDOG_USEC": str(round(watchdog_s * 1e6))} if path else {}
-        """The environment for that next run."""
+        """The environment variables to pass on when the process re-executes itself."""
         self._address = "\0" + path[1:] if path.startswith(ABSTRACT) else path
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) if path else None
         self._lock = threading.Lock()
@@ -74,16 +74,16 @@ class Manager:
         return self._start_is_over.is_set()
 
     def accompany_start(self) -> None:
-        """Starts the thread that reports until the roles serve or the process stops."""
+        """Starts the thread that sends the status and watchdog messages until the roles are serving or the process stops."""
         if self.listens:
             threading.Thread(target=self._report_start, name="supervision", daemon=True).start()
 
     def starting(self) -> None:
-        """Reports that the ports are closed because of the process's own work."""
+        """Reports that the ports are still closed because the process is busy starting."""
         self._set("Starting", self._latest)
 
     def waiting(self, what: str) -> None:
-        """Reports that the ports are closed because the process waits for another one."""
+        """Reports that the ports are still closed because the process is waiting for ``what``, such as another process."""
         self._set(f"Waiting for {what}", min(time.monotonic() + WAIT_LIMIT_S, self._latest))
 
     def running(self, name: str, missing: Sequence[str]) -> None:
@@ -94,7 +94,7 @@ class Manager:
         self._set(f"Waiting for {', '.join(missing)}" if missing else f"{SERVING} {name}", 0.0)
 
     def unneeded(self, reason: str) -> None:
-        """Completes the start of a process that has nothing to do. An exit before that would count as a failure."""
+        """Sends ``READY=1`` for a process that has nothing to do and will exit. An exit before that message would count as a failure."""
         self._set(f"Not needed: {reason}", 0.0)
 
     def reloading(self) -> None:
@@ -136,7 +136,7 @@ class Manager:
             self._tell_news()
 
     def _tell_news(self) -> None:
-        """Sends what the manager does not know yet. What it does not take is sent again by the next call."""
+        """Sends ``READY=1`` if it is due, and the status if it has changed. If sending fails, the next call tries again."""
         becomes_ready = not self._is_ready and not self.replaces and time.monotonic() >= self._ready_at
         if self._is_stopping or not (becomes_ready or self._status != self._told):
             return
@@ -145,7 +145,7 @@ class Manager:
             self._is_ready |= becomes_ready
 
     def _tell(self, *lines: str) -> bool:
-        """Returns whether the message was sent."""
+        """Sends the lines as one datagram, and returns whether that succeeded."""
         if self._socket is None:
             return False
         try:
@@ -162,7 +162,7 @@ class Manager:
 
 class SupervisionPart(Part):
     """Reports the state of the other parts to the service manager. It must be the last part: it then stops first, and reports the stop
-    before the others end. ``title`` names the node and its roles."""
+    before the others stop. ``title`` names the node and its roles."""
 
     name = "supervision"
 
@@ -182,7 +182,7 @@ class SupervisionPart(Part):
             await asyncio.sleep(POLL_S if self._manager.has_served else FIRST_POLL_S)
 
     async def _tell_alive(self) -> None:
-        """Sends watchdog messages until it is cancelled, two in each period of the manager."""
+        """Sends two watchdog messages per watchdog period, until cancelled."""
         period_s = self._manager.watchdog_s / 2
         while period_s:
             self._manager.alive()

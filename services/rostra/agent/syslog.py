@@ -43,7 +43,7 @@ class Syslog(Sink):
 
 
 def add_syslog(settings: Logs) -> None:
-    """Adds syslog to the handlers of the log. A syslog that is not there yet gets the lines from the moment it is."""
+    """Adds a syslog handler to the agent log. If syslog is not running yet, it receives the lines from the moment that it starts."""
     facility = SysLogHandler.facility_names.get(settings.syslog_facility.lower())
     handler = Output("syslog", Syslog(settings.syslog_socket, SysLogHandler.LOG_LOCAL0 if facility is None else facility))
     handler.setLevel(LEVELS[settings.level])

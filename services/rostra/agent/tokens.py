@@ -1,8 +1,8 @@
-"""The agent's own tokens. The configuration has them, and ``PUT /v1/agent/token/:type`` changes them while the agent runs.
+"""The ACL tokens that the agent itself uses. They come from the configuration, and ``PUT /v1/agent/token/:type`` changes them at run time.
 
-With ``acl.enable_token_persistence``, ``acl-tokens.json`` in the data directory keeps those that the API has set, in Consul's format. As in
-Consul, the file then has precedence over the configuration, and without the setting it is neither read nor written. A process without
-a data directory keeps such tokens in memory.
+Each token has a *slot*, which is the ``:type`` in that path. With ``acl.enable_token_persistence``, tokens set through the API are stored
+in ``acl-tokens.json`` in the data directory, in Consul's format. As in Consul, the file then takes precedence over the configuration;
+without the setting, it is neither read nor written. A process without a data directory keeps such tokens in memory.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ OLD_SLOTS: Final[Mapping[str, str]] = {
     "acl_replication_token": "replication",
     "acl_token": "default",
 }
-"""Other names in the API. Consul had the first one until 1.11, in the file too."""
+"""Maps older slot names, which the API still accepts, to current ones. Until 1.11, Consul also used ``agent_master`` in the file."""
 
 
 class AgentTokens:
-    """Each property is a secret; empty: the anonymous token."""
+    """The agent's current tokens. Each property returns a token's secret; an empty string stands for the anonymous token."""
 
     def __init__(self, acl: Acl, directory: Path | None) -> None:
         """Raises ``RostraError`` if the file is corrupt. If ``directory`` is None, nothing is stored."""
@@ -46,7 +46,7 @@ class AgentTokens:
         self.set_by_api: Mapping[str, str] = {}
         """The secrets that replace the configured ones, by slot."""
         self.after_set: Callable[[], Awaitable[None]] | None = None
-        """Is awaited before a change through the API is acknowledged."""
+        """A callback that is awaited before a change through the API is acknowledged."""
         self._stored: Mapping[str, str] = {}
         self._tokens: Mapping[str, str] = {}
         self._listeners: list[Callable[[], None]] = []
@@ -58,12 +58,12 @@ class AgentTokens:
 
     @property
     def for_requests(self) -> str:
-        """For requests without a token."""
+        """The token for requests that carry none."""
         return self._tokens["default"]
 
     @property
     def for_agent(self) -> str:
-        """For what the agent does by itself: it registers its node, sends coordinates, and removes services."""
+        """The token for the agent's own actions: registering its node, sending coordinates, and removing services."""
         return self._tokens["agent"] or self._tokens["default"]
 
     @property
@@ -72,12 +72,12 @@ class AgentTokens:
 
     @property
     def for_definitions(self) -> str:
-        """For services and checks of configuration files that have no token."""
+        """The token for services and checks that are defined in configuration files without a token."""
         return self._tokens["config_file_service_registration"] or self._tokens["default"]
 
     @property
     def recovery(self) -> str:
-        """Permits to operate this agent without servers. Empty: there is none, so no request may match it."""
+        """The token that permits operating this agent without servers. If it is empty, there is none, and no request may match it."""
         return self._tokens["agent_recovery"]
 
     @property
@@ -85,13 +85,17 @@ class AgentTokens:
         return self._tokens["replication"]
 
     def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Calls ``changed`` after each change. Returns a function that ends this."""
+        """Calls ``changed`` after each change. Returns a function that unsubscribes."""
         self._listeners.append(changed)
         return lambda: self._listeners.remove(changed)
 
     def prepare(self, configured: AclTokens) -> Callable[[], None]:
-        """Reads the file. Returns a function that applies it and the ``configured`` tokens, for the start and for a reload. As in Consul,
-        a reload drops what the API has set and the file does not have. Raises ``RostraError`` if the file is corrupt."""
+        """Reads the token file, and returns a function that applies both the file and the ``configured`` tokens. Used at startup and
+        reload.
+
+        As in Consul, a reload drops tokens that were set through the API but are not in the file. Raises ``RostraError`` if the file is
+        corrupt.
+        """
         before, found = self._stored, _read(self._file) if self._file is not None else self._stored
 
         def apply() -> None:
@@ -114,7 +118,7 @@ class AgentTokens:
         await self._set(slot, secret, is_first=True)
 
     async def follow(self, slot: str, secret: str) -> None:
-        """Takes a token that another process of the node has set. If both have the same data directory, the file has it already."""
+        """Applies a token that another process of the node has set. If both share a data directory, the file already contains it."""
         await self._set(slot, secret, is_first=False)
 
     async def _set(self, slot: str, secret: str, *, is_first: bool) -> None:
@@ -172,7 +176,7 @@ def _read(file: Path) -> Mapping[str, str]:
 
 
 def _write(file: Path, stored: Mapping[str, str]) -> None:
-    """``agent_recovery`` has its old name, so that Consul 1.8 can read the file."""
+    """Writes the token file. ``agent_recovery`` is stored under its old name, so that Consul 1.8 can read the file."""
     names = {"agent_recovery": "agent_master"}
     content = json.dumps({names.get(slot, slot): secret for slot, secret in stored.items()}, separators=(",", ":"))
     try:

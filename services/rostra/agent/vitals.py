@@ -1,6 +1,8 @@
-"""Judges this process by effects: its changes reach the log, its views are fresh, and its ports are open (docs/reference/status.md).
+"""Monitors this process by its effects: changes reach the Raft log, views are fresh, and ports are open (docs/reference/status.md).
 
-It needs no knowledge of a cause, so it also notices a fault that no code names. It reads what the parts know already, and sends nothing.
+A *lag* is an expected effect that is overdue. A lag that persists is reported as a *trouble*, a problem that ``rostra status`` shows. This
+needs no knowledge of the cause, so it also detects faults that no other code anticipates. It only reads state that the parts of the process
+already have, and sends nothing.
 """
 
 from __future__ import annotations
@@ -27,20 +29,20 @@ if TYPE_CHECKING:
     from rostra.views.hub import Hub
 
 PATIENCE_S: Final = 15.0
-"""A lag is a trouble after this time. It is twice the hold time, within which an election or a move to another server ends."""
+"""How long a lag must last to become a trouble: twice the default ``rpc_hold_timeout``, which covers an election or a failover."""
 PORTS_S: Final = 6.0
-"""Interval of the looks at open ports. A look takes a few system calls for each port, which an idle process notices."""
+"""How often the ports are checked. A check takes a few system calls per port, which is noticeable in an idle process."""
 
 _LAG = Gauge(
     "rostra_lag_seconds", "How long an expected effect has been overdue. After 15 s it is reported as a problem of this kind", ["kind"]
 )
 
 Measure: TypeAlias = Callable[[], Lag | Mapping[str, Lag] | None]
-"""A mapping has a separate lag for each name that the trouble concerns."""
+"""A function that returns the current lag, or None if there is none. It may return a mapping with a separate lag for each affected name."""
 
 
 class Vitals(Part):
-    """``measures`` has a function for each kind of trouble that this process can have. It returns None while the effect is there."""
+    """Polls ``measures``, which has one function for each kind of trouble, and reports or clears these troubles."""
 
     name = "vitals"
 
@@ -49,7 +51,7 @@ class Vitals(Part):
         self._on_time: set[str] = set()
         """The kinds that had no lag in the last round."""
         self._reported: dict[str, set[str]] = {}
-        """By kind, the names that the present troubles concern."""
+        """For each kind, the names that the current troubles concern."""
 
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
@@ -62,7 +64,7 @@ class Vitals(Part):
                 await next_round()
 
     async def _look_at_files(self, clock: Callable[[], float]) -> None:
-        """Looks at the ports, of which some are files, and at the free space. If the disk hangs, only this task waits."""
+        """Periodically checks the ports, including unix socket files, and the free disk space. If the disk hangs, only this task waits."""
         self._judge("port_closed", None, clock())
         ports = await on_disk(OwnPorts)
         faults: list[str] = []
@@ -90,7 +92,7 @@ class Vitals(Part):
 
 
 class ClosedPorts:
-    """Remembers since when ``faults`` has returned any."""
+    """Tracks how long ``faults`` has continuously reported closed ports."""
 
     def __init__(self, faults: Callable[[], list[str]], clock: Callable[[], float]) -> None:
         self._faults = faults
@@ -112,6 +114,6 @@ class ClosedPorts:
 
 
 def lag_of_datacenters(hubs: Iterable[tuple[str, Hub]]) -> Lag | None:
-    """The longest lag among the views of other datacenters."""
+    """Returns the longest lag among the views of other datacenters."""
     lags = (Lag(lag.since, f"The datacenter is {name}. {lag.details}") for name, hub in hubs if (lag := hub.lag()) is not None)
     return min(lags, key=lambda lag: lag.since, default=None)

@@ -1,4 +1,4 @@
-"""The HTTP API for the watches of a process that lacks the gateway role. It listens nowhere."""
+"""An in-process HTTP API, without a port, for the configured watches of a process that does not run the gateway role."""
 
 from __future__ import annotations
 
@@ -16,8 +16,10 @@ if TYPE_CHECKING:
 
 
 class WatchGateway(Part):
-    """A part that builds the gateway at the first query, so that a process without watches does not load its modules. ``needs`` is a part
-    that only the gateway uses."""
+    """Builds the gateway at the first query, so that a process without watches does not load its modules.
+
+    ``needs`` is a part that only this gateway uses. It runs once the gateway is built.
+    """
 
     name = "gateway of watches"
 

@@ -1,4 +1,8 @@
-"""Selects the channel to each role. No other module decides this (docs/design/channels.md)."""
+"""Selects the gRPC channel to each role: in-process, or to the role's configured address (docs/design/channels.md).
+
+No other module decides this. Calls to another process can carry the expected cluster and recipient, so that a wrong process at that address
+refuses them.
+"""
 
 from __future__ import annotations
 
@@ -40,12 +44,14 @@ class Wiring:
         self._cluster = source
 
     def cluster(self) -> str:
-        """Returns the cluster that gossip has pinned, which each call to another role names. It is empty if there is none."""
+        """Returns the ID of the cluster that gossip has pinned, or an empty string. Every call to another role carries it."""
         return self._cluster()
 
     def use_servers(self) -> Settings:
-        """For a single role whose node turns out to be a client: it finds the catalogs by gossip, unless the data directory has one (an
-        observer). Returns the settings that apply from now on."""
+        """Switches to finding the catalogs by gossip, and returns the settings that apply from now on.
+
+        Called for a single role whose node turns out to be a client. Nothing changes if the data directory has a catalog (an observer).
+        """
         roles = self._settings.roles
         if len(roles.catalog) == 1 and SERVER_ROLES.isdisjoint(roles.run) and not Path(roles.catalog[0].removeprefix("unix:")).exists():
             self._settings = replace(self._settings, roles=replace(roles, catalog=(), catalog_by_gossip=True))
@@ -73,11 +79,11 @@ class Wiring:
         return self._addressed_channel(role)
 
     def address_to(self, addressee: Addressee) -> None:
-        """Makes any other process refuse the later calls to this role."""
+        """Marks later calls to the addressee's role with their intended recipient, so that any other process refuses them."""
         self._addressed_channel(addressee.role).address_to(addressee)
 
     def unaddressed(self, role: str) -> aio.Channel:
-        """Returns the channel to whichever process has the first address of the role."""
+        """Returns the channel to the role's first address, without the check of the recipient."""
         return self.channel_at(role, self.addresses(role)[0])
 
     def reconnect(self, role: str) -> None:
@@ -91,8 +97,10 @@ class Wiring:
         return self._addressed[role]
 
     def held(self, role: str, stand_in: StandIn | None = None) -> aio.Channel:
-        """As ``channel``, for the requests of clients: they wait for a role in another process while that is replaced.
-        ``stand_in`` serves them while the role is not deployed."""
+        """Like ``channel``, but calls wait while the role's process is being replaced. Used for the requests of clients.
+
+        ``stand_in`` serves the calls while the role is not deployed.
+        """
         channel, hold_s = self.channel(role), self._settings.server.rpc_hold_timeout_s
         if stand_in is not None:
             return cast("aio.Channel", HeldChannel(channel, role, hold_s, stand_in))

@@ -1,7 +1,7 @@
-"""Runs further processes that answer DNS on the same port (``dns_config.workers``). The kernel distributes the queries (SO_REUSEPORT).
+"""Runs additional processes that serve DNS on the same port (``dns_config.workers``). The kernel distributes the queries (SO_REUSEPORT).
 
-One event loop can use only one core. A worker is ``rostra agent -roles=dns``. It has its own views, from the same catalogs as this process,
-and the same settings. A worker that ends is started again. All workers end with this process.
+One event loop can use only one CPU core. A worker is ``rostra agent -roles=dns``, with the same settings and catalogs as this process, but
+with its own views. A worker that exits is restarted. All workers exit with this process.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ from rostra.errors import ConfigError
 
 PARENT_VARIABLE: Final = "_ROSTRA_PARENT"
 WORKER_VARIABLE: Final = "_ROSTRA_WORKER"
-"""Tells a worker that it is no process of the node: its parent reloads it, and gives it its token."""
+"""Marks a process as a worker. A worker does not count as a process of the node: its parent reloads it and provides its token."""
 PRELOADING: Final = "preloading"
-"""The value of that variable if the parent preloads all names."""
+"""The value of ``WORKER_VARIABLE`` if the parent preloads all names."""
 _TAKEN_OVER: Final = (
     "domain",
     "alt_domain",
@@ -85,8 +85,10 @@ class DnsWorkers:
         self._document: Mapping[str, Any] = {}
 
     def configure(self, effective: Mapping[str, Any], token: str = "") -> None:
-        """Sets the configuration of the workers from that of this process, whose secrets are masked. ``token`` is the secret that DNS acts
-        for. Running workers reload it."""
+        """Derives the workers' configuration from ``effective``, the configuration of this process. Running workers reload it.
+
+        Secrets are masked in ``effective``, so the secret of the DNS token is passed separately as ``token``.
+        """
         document = {key: effective[key] for key in _TAKEN_OVER if key in effective}
         ports = {key: port for key, port in effective["ports"].items() if key in ("dns", "dns_tls")}
         document["node_name"], document["datacenter"] = self._identity.name, self._identity.datacenter
@@ -122,7 +124,7 @@ class DnsWorkers:
                 tasks.create_task(self._keep(number), name=f"dns worker {number}")
 
     async def stop(self) -> None:
-        """Removes the workers' configuration. The workers have ended with ``run``."""
+        """Removes the workers' configuration. The workers were already stopped when ``run`` was cancelled."""
         await on_disk(self._file.unlink, missing_ok=True)
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
@@ -205,7 +207,7 @@ async def _end(process: subprocess.Popen[bytes], ended: asyncio.Future[None]) ->
 
 
 def _send(process: subprocess.Popen[bytes], number: signal.Signals) -> None:
-    """Sends a signal. ``send_signal`` could collect the process before ``end_of`` sees its exit."""
+    """Sends a signal. ``send_signal`` is avoided because it could reap the process before ``end_of`` sees its exit."""
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             os.kill(process.pid, number)
@@ -217,5 +219,5 @@ def end_with_parent() -> None:
     if parent is None:
         return
     terminate_with_parent(int(parent))
-    if os.getppid() != int(parent):  # the parent ended before that call
+    if os.getppid() != int(parent):  # the parent exited before that call
         raise ConfigError([f"{PARENT_VARIABLE}: process {parent} has ended"])

@@ -1,4 +1,7 @@
-"""Reads the authorities that programs must trust from the files of the node. Every process of the node sees the same ones."""
+"""Reads the CA certificates ("authorities") that applications must trust, for the API that publishes them.
+
+They come from the node's files, so every process of the node returns the same ones.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +17,12 @@ from rostra.common.model.authorities import Authorities, Authority
 from rostra.errors import Unavailable
 
 KEEP_S: Final = 0.25
-"""Callers need no token, so their number must not decide how often the disk is asked."""
+"""How long a result is cached. Callers need no token, so their request rate must not determine how often the disk is read."""
 
 
 class AuthorityFiles:
+    """A cache of the CA certificates in the node's admission directory."""
+
     def __init__(self, directory: AdmissionDirectory, clock: Callable[[], float] = time.monotonic) -> None:
         self._directory = directory
         self._clock = clock
@@ -27,7 +32,7 @@ class AuthorityFiles:
         self._found = Authorities(0, ())
 
     async def read(self) -> Authorities:
-        """Raises ``Unavailable`` if none is known."""
+        """Returns the CA certificates with their blocking-query index. Raises ``Unavailable`` if there are none."""
         async with self._looking:
             if self._clock() >= self._look_at:
                 await on_disk(self._look)
@@ -47,14 +52,16 @@ class AuthorityFiles:
         except (OSError, ValueError) as error:
             raise Unavailable(f"the authorities of this agent cannot be read: {type(error).__name__}") from None
         self._stamps = stamps
-        if found != self._found.all:  # the time of the files, so that a restart does not take the index back
+        if found != self._found.all:  # the index is the files' modification time, so that it does not go back after a restart
             written_ms = max((modified_ns for _, _, modified_ns, _ in stamps.values()), default=0) // 10**6
             self._found = Authorities(max(written_ms, self._found.index + 1), found)
 
 
 def _parsed(files: list[bytes], own: bytes) -> tuple[Authority, ...]:
-    """The active one is first. A server with ``auto_encrypt`` has no ``own`` certificate here: the active one is that which it signs
-    with."""
+    """Parses the CA certificates in ``files``. The active CA, which issued the node's certificate ``own``, comes first.
+
+    On a server with ``auto_encrypt``, ``own`` is empty. The active CA is then the one that the server signs with.
+    """
     from cryptography import x509
     from cryptography.hazmat.primitives.hashes import SHA1
     from cryptography.hazmat.primitives.serialization import Encoding

@@ -1,5 +1,8 @@
-"""With ``auto_encrypt``, a client asks for its certificate, and every node fetches the authorities of all servers
-(docs/design/admission.md#auto_encrypt)."""
+"""Implements Consul's ``auto_encrypt`` on a running node (docs/design/admission.md#auto_encrypt).
+
+Each server has its own CA ("authority") for client certificates. A client requests and renews its certificate at a server's admission port.
+Every node also fetches the CA certificates of all servers.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +34,11 @@ from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 
 class AutoEncrypt:
-    """It has no timer: the owner calls ``step``. ``token`` returns the secret of the agent's token. ``load`` loads the files of the node
-    into this process."""
+    """Renews a client's certificate, and fetches the servers' CA certificates. It has no timer; the owner calls ``step`` repeatedly.
+
+    ``own`` holds the node's certificates. ``token`` returns the secret of the agent's token. ``load`` loads the node's files into this
+    process.
+    """
 
     def __init__(
         self,
@@ -56,14 +62,14 @@ class AutoEncrypt:
         self._times = ReportTimes(random.Random())
         self._failures = Failures(NOT_RENEWED)
         self._issued_by = self._keys.authority_name()
-        """The authority of this node's certificate."""
+        """The short fingerprint of the CA that issued this node's certificate."""
         self._trusted = {self._issued_by}
-        """The authorities that this node has stored since its start."""
+        """The short fingerprints of the CAs that this node has stored since it started."""
         self._has_old_names = own.settings.renews_itself and not self._has_configured_names()
-        """``dns_san`` or ``ip_san`` has changed since the stored certificate was issued."""
+        """Whether ``dns_san`` or ``ip_san`` has changed since the stored certificate was issued."""
 
     async def step(self) -> bool:
-        """Does what is due. Returns whether something is left to do."""
+        """Renews the certificate and fetches unknown CAs, if that is due. Returns whether work remains."""
         clock = asyncio.get_running_loop().time
         self._times.see_living({each.name for each in self._view.living}, clock())
         if self._times.is_due(clock(), has_need=self._has_need(), has_news=False):
@@ -84,7 +90,10 @@ class AutoEncrypt:
         return self._needs_certificate() or bool(self._unknown_issuers())
 
     def _needs_certificate(self) -> bool:
-        """A new server trusts only the authorities of living ones."""
+        """Whether this client needs a new certificate: it is due for renewal, has outdated names, or its issuer is not alive.
+
+        The issuer matters because a new server trusts only the CAs of live servers.
+        """
         if not self._own.settings.renews_itself:
             return False
         living = {issuer.authority for issuer in self._view.issuers}
@@ -102,7 +111,7 @@ class AutoEncrypt:
         return [issuer for issuer in self._view.issuers if issuer.authority not in self._trusted]
 
     async def _renew(self) -> None:
-        """Asks its last issuer first, because programs trust that one for certain."""
+        """Requests and stores a new certificate. Tries the previous issuer first, because applications already trust its CA."""
         admission, issuers = self._settings.admission, self._view.issuers
         if not issuers:
             raise Unavailable("gossip shows no living server that issues certificates")
@@ -112,7 +121,7 @@ class AutoEncrypt:
         try:
             response = await first_response((each.address for each in issuers), lambda address: self._ask(address, request))
         except PermissionDenied:
-            with suppress(RostraError):  # a refusal can last, and programs still need the CAs of new servers
+            with suppress(RostraError):  # a refusal can persist, and applications still need the CAs of new servers
                 await self._store_authorities()
             raise
         await on_disk(self._keys.keep_certificate, response.certificate, response.authority)
@@ -122,13 +131,16 @@ class AutoEncrypt:
         note_renewal(self._own, self._environment.date())
 
     async def _ask(self, address: str, request: Request) -> AdmissionResponse:
-        """Verifies the server as a connection to its server port would."""
+        """Sends a request to an admission port, and verifies the server in the same way as a connection to its server port."""
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         context.check_hostname = self._own.settings.verify_server_hostname
         return await self._environment.ask(address, context, self._names.server, request)
 
     async def _store_authorities(self) -> None:
-        """Stores the authorities of all servers. A server then accepts their clients. A client only shows them to programs."""
+        """Fetches and stores the CA certificates that this node lacks.
+
+        A server then accepts the clients of these CAs. A client only publishes the certificates to applications.
+        """
         failure, file = None, self._keys.directory.client_authorities
         for issuer in self._unknown_issuers():
             try:

@@ -1,4 +1,8 @@
-"""A process with its own directory fetches the secrets before its roles start, if gossip no longer trusts its certificate."""
+"""Fetches missed cluster secrets at startup, for a server process that has its own data directory.
+
+If the secrets were rotated while the process was down, the node's gossip process no longer trusts its certificate, and it cannot start. It
+then *reports* to a server's admission port, which returns the current secrets. The *epoch* is their generation number.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ ADVICE: Final = "if no other catalog is running, stop this process, and copy the
 
 
 class CatchUp:
-    """For the time in which the process waits for the first response of gossip."""
+    """Refreshes the certificate and the secrets while the process waits for the first response from gossip."""
 
     def __init__(self, settings: Settings, certificates: ProcessCertificates, gossip: GossipClient) -> None:
         assert certificates.internal_rpc is not None
@@ -33,8 +37,10 @@ class CatchUp:
         self._has_warned = False
 
     async def after_failure(self) -> None:
-        """Renews an expired certificate, and reports if TLS with gossip fails. A report waits for a leader, so a cluster that starts as
-        a whole must not wait for one."""
+        """Runs after a failed call to gossip. Renews an expired certificate, and fetches the secrets if TLS with gossip still fails.
+
+        The secrets are fetched only then, because that needs a leader, and there is none while a whole cluster is starting.
+        """
         await self._reporter.keep_files()
         if not (reason := (await check_peer(self._listener, self._own.material)).reason):
             return

@@ -1,6 +1,10 @@
-"""What a node does before its roles start: it begins a cluster, or joins one with an invitation.
+"""Obtains a node's certificate, gossip key and token before its roles start (docs/design/admission.md).
 
-``node.json`` is written last, and nothing uses the other files before it exists. So after a crash, the next start repeats everything.
+At its first start, a node either bootstraps a cluster (``-init``, ``-init-from``) or joins one with an invitation (``-invite``). At later
+starts, its files are only checked and repaired. The *cluster secrets* (the field ``heritage`` in files and messages) are the CA
+("authority") with its key, and the gossip keys. Their generation number is the *epoch*.
+
+``node.json`` is written last, and nothing uses the other files before it exists. After a crash, the next start thus repeats everything.
 """
 
 from __future__ import annotations
@@ -52,8 +56,10 @@ GOSSIP_KEY_BYTES: Final = 32
 
 
 async def enter(loaded: Loaded, open_log: OpenLog | None = None, environment: Environment = REAL) -> None:
-    """Returns when the data directory has all that the roles need. The caller must then load the settings again. Raises ``RostraError``.
-    ``open_log`` is for a server whose log is not in its data directory."""
+    """Waits until the data directory has all credentials that the roles need. The caller must then load the settings again.
+
+    ``open_log`` connects to the replicated log of a server on etcd, and is None otherwise. Raises ``RostraError``.
+    """
     with only_writer(loaded.settings):
         await _enter(loaded, open_log, environment)
 
@@ -61,6 +67,7 @@ async def enter(loaded: Loaded, open_log: OpenLog | None = None, environment: En
 async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environment) -> None:
     settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
     admission, directory = settings.admission, keys.directory
+    # The file that a first start writes last. If it exists, the first start is complete.
     last = directory.credentials if admission.is_on else directory.client_authorities if admission.issues else directory.certificate
     repair = Repair(settings, keys, environment)
     if settings.roles.is_replica:
@@ -69,7 +76,7 @@ async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environm
     if not settings.writes_admission_files:
         await wait_for_files(settings, last)
         await repair.wait_for_writer()
-        await wait_for_files(settings, last)  # with auto_encrypt, the writer may begin anew
+        await wait_for_files(settings, last)  # with auto_encrypt, the writer may start over
         return
     if last.exists() and repair.corrupt():
         with _locked(settings):
@@ -98,26 +105,28 @@ def _locked(settings: Settings) -> Iterator[DataDirectory]:
 
 
 def new_cluster_secrets(domain: str) -> ClusterSecrets:
-    """The secrets of a new cluster."""
+    """Generates the secrets of a new cluster: a CA and a gossip key."""
     authority = new_authority()
     return ClusterSecrets(authority.certificate.decode(), authority.key.decode(), (os.urandom(GOSSIP_KEY_BYTES),), domain)
 
 
 def _refuse_used_directory(settings: Settings) -> None:
+    """Raises ``RostraError`` if the directory already belongs to a cluster. With ``auto_encrypt``, takes over Consul's data instead."""
     data = Path(settings.server.data_dir)
     if not settings.admission.is_on:
         if is_in_consuls(data):
             from rostra.agent.consul.take_over import take_over
 
-            take_over(settings)  # it must be the first to write there
+            take_over(settings)  # the takeover must be the first write to this directory
     elif is_in_consuls(data) or (data / "consensus").exists() or (settings.admission.init and (data / "gossip" / "lan.peers").exists()):
         flag = "-init" if settings.admission.init else "-invite" if settings.admission.invite else "-init-from"
         raise RostraError(f"{flag}: the data directory {data} belongs to a cluster already, which stays as it is: use an empty directory")
 
 
 async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataDirectory, open_log: OpenLog | None, environment: Environment) -> None:
+    """Creates the node's files, by the method that the settings select."""
     settings = loaded.settings
-    # With a key file, both files follow from it. An earlier attempt may have used a wrong one.
+    # With -node-key-file, the key and the token derive from that file. An earlier attempt may have used the wrong file.
     if keys.directory.key.exists() and (settings.admission.node_key or not is_whole(keys.directory.key, public_part)):
         keys.directory.token.unlink(missing_ok=True)  # a server may have stored it with the lost key
         keys.directory.key.unlink()
@@ -136,8 +145,10 @@ async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataDirectory, open
 
 
 def _begin_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
-    """A server makes an authority for clients. A client starts with a certificate that nobody trusts: it finds the servers by gossip, and
-    may get its token only while it runs."""
+    """Creates the first files for ``auto_encrypt``: a CA for clients on a server, and an untrusted placeholder certificate on a client.
+
+    A client cannot request its real certificate yet. It finds the servers by gossip, and may receive its token only while it runs.
+    """
     authority = new_authority()
     if settings.admission.issues:
         keys.keep_authority(authority)
@@ -157,8 +168,11 @@ async def _refuse_second_cluster(settings: Settings, environment: Environment) -
 
 
 async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, environment: Environment) -> None:
-    """The secrets of the file may be out of date, so a cluster that answers comes first. Beside a server that does not know the
-    file's CA, none begins. A server without ``-bootstrap-expect`` uses the file only after it has met one that waits for a bootstrap."""
+    """Joins a running cluster if one responds, and otherwise starts with the secrets in ``cluster.json``.
+
+    Joining comes first because the file's secrets may be outdated. No cluster is bootstrapped if a server is found that does not know the
+    file's CA. A server without ``-bootstrap-expect`` uses the file only after it has found another server that is waiting to bootstrap.
+    """
     invite = file.invite(for_servers=True)
     joining_node = JoiningNode(settings, invite, environment)
     if not settings.server.voters_expected:
@@ -173,7 +187,10 @@ async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, 
 
 
 async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory, open_log: OpenLog, environment: Environment) -> None:
-    """The log outlives all servers, so it comes first. A cluster that answers without that log shows that the settings are wrong."""
+    """Performs the first start of a server on etcd. The log in etcd outlives all servers, so it takes precedence over the file.
+
+    If a cluster responds although that log does not exist, the etcd settings are wrong, and no log is created.
+    """
     file = settings.admission.cluster_file
     invite = read_invitation(settings.admission.invite) if file is None else file.invite(for_servers=True)
     async with open_log(invite.datacenter) as reader:
@@ -191,12 +208,16 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory,
 
 
 def _first_secrets(file: ClusterFile) -> ClusterSecrets:
-    """An empty log continues no other. With the ancestors of an exported file, a restore of their backups would bring no members."""
+    """Returns the secrets in ``cluster.json`` for a new log, without the list of ancestor clusters.
+
+    An empty log does not continue an earlier one. If it kept the ancestors of an exported file, restoring one of their backups would not
+    restore the members.
+    """
     return replace(file.heritage, ancestors=())
 
 
 def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: ClusterSecrets, cluster_id: str = "") -> None:
-    """The server needs no admission: it has the key of the authority, and stores its record itself."""
+    """Writes a server's files from ``cluster.json``. No admission is needed: the server has the CA key, and stores its own record."""
     _inherit(keys, secrets, file.datacenter)
     credentials = NodeCredentials(
         node=settings.identity.node_name,
@@ -216,7 +237,11 @@ def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secr
 
 
 async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None, environment: Environment) -> None:
-    """``-init``, or a backup. A process with a key file may only have lost its directory since then, and returns to its server."""
+    """Bootstraps a cluster with this server alone, for ``-init`` or ``-init-from BACKUP``.
+
+    A process with ``-node-key-file`` may merely have lost its directory since the bootstrap. If the cluster recognises its key, it rejoins
+    its server instead.
+    """
     settings = loaded.settings
     if settings.admission.node_key:
         cluster_secrets, datacenter, backup = _secrets_to_begin_with(loaded)
@@ -232,7 +257,7 @@ async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None,
 
 
 def _secrets_to_begin_with(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
-    """Also returns the datacenter, and the index and time of the backup."""
+    """Returns the secrets (new, or from the backup), the datacenter, and the index and time of the backup."""
     settings = loaded.settings
     if not settings.admission.init_from:
         return new_cluster_secrets(settings.dns.domain), settings.identity.datacenter, NO_BACKUP
@@ -279,7 +304,7 @@ def _inherit(keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str) -
 
 
 def _address_line(settings: Settings) -> str:
-    """Tells the commands where this agent answers."""
+    """Returns the line of ``admin.env`` that points the CLI at this agent's HTTP API, or an empty string if there is no such address."""
     if settings.admission.is_apart and "gateway" not in settings.roles.run:
         return ""
     for scheme, port, hosts in (
@@ -339,7 +364,10 @@ def _new_secret(settings: Settings) -> str:
 
 
 def _chosen_secret(settings: Settings, file: Path) -> str:
-    """The secret for the token of this name. It is on disk before it is sent, so that a server recognises the node after a crash."""
+    """Returns the secret that this node has chosen for its token, and creates it if ``file`` has none for this node name.
+
+    The secret is on disk before it is sent, so that a server recognises the node after a crash.
+    """
     node = settings.identity.node_name
     name, _, secret = (file.read_text(errors="replace") if file.exists() else "").partition(" ")
     if name != node or not is_uuid(secret):

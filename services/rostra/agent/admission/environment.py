@@ -1,4 +1,4 @@
-"""What a node's side of admission takes from outside the process, so that a test can give its own."""
+"""The external dependencies of a node's admission code (wall clock and network), which tests can replace."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from rostra.agent.tls.material import utc_now
 
 
 class Environment(NamedTuple):
-    """Pauses and timeouts use the clock of the event loop."""
+    """The wall clock and the admission client. Sleeps and timeouts use the event loop's clock instead."""
 
     date: Callable[[], datetime] = utc_now
     """The wall clock, for certificates and invitations."""
     ask: Callable[[str, SSLContext, str, Request | Callable[[bytes], Request]], Awaitable[AdmissionResponse]] = exchange.ask
-    """The way to an admission port."""
+    """Sends one request to an admission port, and returns the response."""
 
 
 REAL: Final = Environment()

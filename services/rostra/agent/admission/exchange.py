@@ -1,4 +1,9 @@
-"""The protocol of the admission port: over TLS, one line of JSON from the caller, and one back."""
+"""The messages and the client of the admission port, where servers admit nodes and renew their credentials.
+
+Each connection carries one line of JSON in each direction, over TLS (docs/design/admission.md#the-admission-port). In field names,
+*authority* is a CA, *heritage* the cluster secrets, *epoch* their generation number, and *edge* a replica of DNS or the gateway. A *report*
+(``Renew``) is an admitted node's request for its current credentials. A *link* is another cluster that may read this one.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +23,12 @@ from rostra.errors import PermissionDenied, Unavailable
 MAX_LINE_BYTES: Final = 16 * 1024
 CONNECT_S: Final = 3.0
 RESPONSE_S: Final = 20.0
-"""Above the hold time, for which a server may wait for a leader."""
+"""Exceeds ``rpc_hold_timeout``, for which a server may wait for a leader."""
 MAX_REFERRED: Final = 5
 
 
 class Referred(Unavailable):
-    """The host admits no nodes, and names admission ports that do. They are unverified, like any other address of a server."""
+    """The host does not admit nodes, and has redirected the caller to ``ports``. These are unverified, like any other server address."""
 
     def __init__(self, address: str, ports: Sequence[str]) -> None:
         super().__init__(f"{address}: its catalog runs on another host")
@@ -36,19 +41,21 @@ STOPPED: Final = "stopped"
 
 
 class _Secret(Struct, frozen=True, kw_only=True):
+    """A message whose ``repr`` omits the fields, because they may contain secrets."""
+
     def __repr__(self) -> str:
         return f"{type(self).__name__}()"
 
 
 class ShowAuthority(_Secret, frozen=True, tag="authority"):
-    """Asks for the certificates of the present authority and of former ones, which are public."""
+    """A request for the certificates of the current and former CAs, which are public."""
 
     needs_port: bool = False
-    """The caller is a catalog on the same host, and asks a ``Referral`` to release the port."""
+    """Whether the caller is a catalog on the same host that needs a ``Referral`` listener to release the port."""
 
 
 class Admit(_Secret, frozen=True, tag="admit"):
-    """``key`` is the node's public key in PEM, and ``token`` the secret that it has chosen for its token."""
+    """A request to admit a node. ``key`` is its public key in PEM, and ``token`` the secret that it has chosen for its token."""
 
     invitation: str
     expires_s: Annotated[int, msgspec.Meta(ge=0, le=2**34)]
@@ -61,18 +68,21 @@ class Admit(_Secret, frozen=True, tag="admit"):
 
 
 class AdmitLink(_Secret, frozen=True, tag="link"):
-    """Like ``Admit``, for another cluster. The stored invitation determines the name."""
+    """A request to admit another cluster as a link. The stored invitation determines the name."""
 
     invitation: str
     expires_s: Annotated[int, msgspec.Meta(ge=0, le=2**34)]
     key: str
     is_dry_run: bool = False
-    """Only checks the request. The reader raises its command level after that, so a bad invitation changes nothing there."""
+    """Whether to only validate the request. The linking cluster raises its command level only after that, so a bad invitation has no
+    effect."""
 
 
 class Renew(_Secret, frozen=True, tag="renew"):
-    """The report of an admitted node: ``epoch`` is that of its secrets, and None before version 0.4. With ``auto_encrypt``, it asks for a
-    client's certificate with the further ``names`` and ``addresses``."""
+    """The report of an admitted node. ``epoch`` is the epoch of the secrets that it holds, or None before version 0.4.
+
+    With ``auto_encrypt``, this is a request for a client certificate with the additional ``names`` and ``addresses``.
+    """
 
     node: Annotated[str, msgspec.Meta(min_length=1, max_length=255, pattern=r"\A\S+\Z")]
     key: str
@@ -83,9 +93,9 @@ class Renew(_Secret, frozen=True, tag="renew"):
     advertised: Annotated[str, msgspec.Meta(max_length=64)] = ""
     signature: bytes = b""
     quiet: bool = False
-    """Only fetches: the server notes nothing, so the report confirms no epoch."""
+    """Whether to only fetch the credentials. The server then records nothing, so the report does not confirm the epoch."""
     member_of: Annotated[str, msgspec.Meta(max_length=64)] = ""
-    """The last ``AdmissionResponse.cluster``. With it, a refusal tells a new cluster from a removal."""
+    """The last ``AdmissionResponse.cluster`` received. It lets a refusing server distinguish a new cluster from a removed node."""
     replica_state: Annotated[str, msgspec.Meta(max_length=64)] = ""
     """``CONNECTED``, ``DISCONNECTED`` or ``STOPPED``. With ``quiet``, the request is a heartbeat, and fetches nothing."""
 
@@ -94,12 +104,16 @@ Request: TypeAlias = ShowAuthority | Admit | AdmitLink | Renew
 
 
 class AdmissionResponse(_Secret, frozen=True, omit_defaults=True):
-    """With an ``error``, only a referral sets ``issuers``; ``is_final``: no server would answer differently.
+    """The response to any request.
 
-    A client gets ``certificate`` with the bridges, the trusted ``authority`` or two, and ``gossip_keys``. A server gets ``heritage``.
-    ``servers`` has gossip addresses.
+    On failure, ``error`` is set, and ``is_final`` means that every other server would refuse too. An error with ``issuers`` is a redirect.
 
-    The response to a report has an ``epoch`` only if the log has the secrets. ``authorities`` then has the fingerprints of all."""
+    A client receives ``certificate`` (with the CA's cross-certificates), one or two trusted CAs in ``authority``, and ``gossip_keys``. A
+    server receives the cluster secrets in ``heritage``. ``servers`` lists gossip addresses.
+
+    The response to a report has an ``epoch`` only if the secrets are in the replicated log. ``authorities`` then lists the fingerprints of
+    the current and former CAs.
+    """
 
     error: str = ""
     is_final: bool = False
@@ -109,19 +123,19 @@ class AdmissionResponse(_Secret, frozen=True, omit_defaults=True):
     heritage: ClusterSecrets | None = None
     servers: tuple[str, ...] = ()
     issuers: tuple[str, ...] = ()
-    """The admission ports of these servers."""
+    """The admission ports of the servers."""
     epoch: int = 0
     authorities: tuple[bytes, ...] = ()
     is_new: bool = False
-    """With the authorities: the server still waits for the beginning of its cluster."""
+    """In response to ``ShowAuthority``: whether the server is still waiting for its cluster to bootstrap."""
     knows_edges: bool = False
-    """With the authorities: the server reads ``Admit.is_edge``. An older one would admit a replica as a client."""
+    """In response to ``ShowAuthority``: whether the server reads ``Admit.is_edge``. An older one would admit a replica as a client."""
     cluster: str = ""
     """With an ``epoch``, in the response to a report: the short ID of the cluster."""
     is_recorded: bool = False
-    """In the response to a heartbeat: the state was recorded. A server of version 0.6 ignores it."""
+    """In the response to a heartbeat: whether the state was recorded. A server of version 0.6 ignores it."""
     knows_links: bool = False
-    """With the authorities: the server supports ``AdmitLink``."""
+    """In response to ``ShowAuthority``: whether the server supports ``AdmitLink``."""
     member: str = ""
     """For a link: the name under which it reports."""
     server_ports: tuple[str, ...] = ()
@@ -129,9 +143,12 @@ class AdmissionResponse(_Secret, frozen=True, omit_defaults=True):
 
 
 async def ask(address: str, context: ssl.SSLContext, name: str, request: Request | Callable[[bytes], Request]) -> AdmissionResponse:
-    """Sends the request after the handshake has verified what ``context`` demands, with ``name`` as the name of the server. A function
-    makes the request from the server's certificate, in DER. Raises ``PermissionDenied`` for a final refusal, and otherwise
-    ``Unavailable``."""
+    """Sends one request to an admission port, and returns the response.
+
+    The TLS handshake first verifies the server according to ``context``, with ``name`` as the server name. ``request`` may be a function
+    that builds the request from the server's certificate, in DER. Raises ``PermissionDenied`` for a final refusal, and ``Unavailable`` for
+    any other failure.
+    """
     host, _, port = address.rpartition(":")
     try:
         async with asyncio.timeout(CONNECT_S):
@@ -154,10 +171,10 @@ async def ask(address: str, context: ssl.SSLContext, name: str, request: Request
 
 
 def checked(address: str, request: Request, response: AdmissionResponse) -> AdmissionResponse:
-    """Returns the response, or raises its error like ``ask``."""
+    """Returns the response if it has no error. Otherwise raises ``PermissionDenied`` (final refusal), ``Referred`` or ``Unavailable``."""
     if response.error and response.issuers:
         raise Referred(address, response.issuers)
-    if response.error and isinstance(request, ShowAuthority):  # the server may be unverified, so its words are not repeated
+    if response.error and isinstance(request, ShowAuthority):  # the server may be unverified, so its error text is not passed on
         raise Unavailable(f"{address}: it shows no authority")
     if response.error:
         raise PermissionDenied(response.error) if response.is_final else Unavailable(f"{address}: {response.error}")

@@ -1,4 +1,7 @@
-"""Finds the forwarded or virtual addresses that reach an admission port of a cluster. It sends no secret."""
+"""Determines which forwarded or virtual addresses reach an admission port of this cluster, by probing them. It sends no secret.
+
+``cluster.heritage`` holds the cluster secrets, and its ``authority`` is the CA certificate against which the servers are verified.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
-"""``-init-from BACKUP``: begins a cluster with the secrets and the catalog of a backup.
+"""Prepares ``-init-from BACKUP``, which bootstraps a cluster with the secrets and the catalog of a backup.
 
-The first start copies the plain file into the data directory, before it writes ``node.json``. The catalog restores that copy
-(``rostra.catalog.backup.first_restore``). So a later start needs neither the source nor its key, and restores the same file.
+The first start copies the decrypted backup into the data directory before it writes ``node.json``. The catalog then restores that copy
+(``rostra.catalog.backup.first_restore``). A later start thus needs neither the source nor its key, and restores the same file.
+
+In a backup's metadata, ``heritage`` holds the cluster secrets, and their ``authority`` is the CA certificate.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ PROGRESS_EVERY_S: Final = 5.0
 
 def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
     """Verifies the whole backup, and copies it if the catalog uses this directory. Returns its secrets, datacenter, index and time."""
-    from rostra.common.backup.sources import open_backup  # only this start pays for it
+    from rostra.common.backup.sources import open_backup  # imported here, because no other start needs it
 
     admission = loaded.settings.admission
     copy = _copy_of(loaded.settings)
@@ -60,8 +62,10 @@ def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
 
 
 def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
-    """The copy that the catalog has still to restore, and the ID of its cluster. Deletes a copy that is left from a failed start, if the
-    server has begun in another way afterwards."""
+    """Returns the path of the copy that the catalog has yet to restore, and the ID of its cluster; or None if there is no such copy.
+
+    Deletes a copy that a failed start left behind, if the server was later started in another way.
+    """
     copy, credentials = _copy_of(settings), AdmissionDirectory(settings.server.data_dir).read_credentials()
     if credentials is None or not copy.exists():
         return None

@@ -1,5 +1,8 @@
-"""Reads the log for a server that is not a member of it yet, where the log is not in the data directory
-(docs/design/admission.md#on-etcd)."""
+"""Reads the cluster secrets from the replicated log in etcd, before a server's roles start (docs/design/admission.md#on-etcd).
+
+A server on etcd may have an empty data directory at every start, so it takes the CA, the gossip keys and its former node ID from the log.
+The *epoch* is the generation number of the secrets.
+"""
 
 from __future__ import annotations
 
@@ -51,16 +54,19 @@ class OutsideLog(Protocol):
 
 
 class Place(NamedTuple):
-    """What the log gives to a new server."""
+    """The secrets and IDs that a new server takes from the log."""
 
     secrets: ClusterSecrets
     node_id: str
-    """That of the former server with its name; empty if there was none."""
+    """The node ID of the former server with the same name, or empty if there was none."""
     cluster_id: str
 
 
 class LogReader:
-    """The methods wait while the log is out of reach, except ``check``. They raise ``RostraError`` if the server must not start."""
+    """Reads the secrets from the log. Methods raise ``RostraError`` if the server must not start.
+
+    All methods except ``check`` keep retrying while etcd is unreachable.
+    """
 
     def __init__(self, outside: OutsideLog) -> None:
         self._log = outside
@@ -71,7 +77,10 @@ class LogReader:
         return bool(await self._patiently(lambda: self._log.cluster_id(ASK_S)))
 
     async def place_for(self, name: str, invite: Invite, *, first_secrets: ClusterSecrets | None) -> Place:
-        """Returns when no server with this name has a lease. An empty log gets ``first_secrets``. Without them, the log must exist."""
+        """Returns the secrets and IDs for a new server, once no other server with this name holds a lease in etcd.
+
+        An empty log is initialized with ``first_secrets``. If that is None, the log must already exist.
+        """
 
         async def find() -> Place:
             while True:
@@ -91,7 +100,7 @@ class LogReader:
         return await self._following(find)
 
     async def begin_with(self, saved: ClusterSecrets) -> None:
-        """Gives an empty log the secrets of a backup."""
+        """Initializes an empty log with the secrets of a backup."""
 
         async def begin() -> None:
             require_unused((await self._read(saved)).state.store, saved)
@@ -99,7 +108,10 @@ class LogReader:
         await self._following(begin)
 
     async def check(self, credentials: NodeCredentials) -> None:
-        """For an admitted server whose settings may lead to another log now. It starts also while etcd is down, to report that."""
+        """Raises ``RostraError`` if the settings of an admitted server now point to the log of another cluster.
+
+        Passes if etcd is down, so that the server can start and report the outage.
+        """
         try:
             cluster_id = await self._log.cluster_id(ASK_S)
         except RostraError:
@@ -108,7 +120,7 @@ class LogReader:
             await self.secrets(credentials)
 
     async def secrets(self, credentials: NodeCredentials) -> ClusterSecrets | None:
-        """The present secrets for an admitted server; None if the log is missing or empty."""
+        """Returns the current secrets for an admitted server, or None if the log is missing or empty."""
 
         async def find() -> ClusterSecrets | None:
             found, known = await self._read(None), Known((credentials.fingerprint, *credentials.authorities), credentials.token)
@@ -120,14 +132,14 @@ class LogReader:
         return fold(name) in map(fold, self._log.server_names)
 
     async def _read(self, first_secrets: ClusterSecrets | None) -> Replayed:
-        """Of several servers that find the log empty, one appends its secrets, and all read these."""
+        """Replays the log, after appending ``first_secrets`` if it is empty. If several servers race, one append wins, and all read it."""
         while (found := await replay(self._log.read(ASK_S))).is_empty and first_secrets is not None:
             command = encode_command(SetSecrets(replace(first_secrets, epoch=first_secrets.epoch + 1)), uuid.uuid4().bytes)
             await self._log.append(command.data, level=command.level, after_index=found.state.log_index)
         return found
 
     async def _following(self, work: Callable[[], Awaitable[Result]]) -> Result:
-        """Follows the log until ``work`` is done."""
+        """Follows the log in the background while ``work`` runs, and returns the result of ``work``."""
         results: list[Result] = []
 
         async def do() -> None:
@@ -137,7 +149,7 @@ class LogReader:
         return results[0]
 
     async def _patiently(self, work: Callable[[], Awaitable[Result]]) -> Result:
-        """Repeats ``work`` after each error that may pass."""
+        """Returns the result of ``work``, and retries it after each error that may be temporary."""
         while True:
             try:
                 return await work()
@@ -151,6 +163,6 @@ class LogReader:
 
 
 class OpenLog(Protocol):
-    """Connects to the log of the datacenter with this name. If there is none yet, it will begin above ``backup``."""
+    """Connects to the log of the named datacenter. If no log exists yet, its indexes will start above those of ``backup``."""
 
     def __call__(self, datacenter: str, *, backup: Saved = NO_BACKUP) -> AbstractAsyncContextManager[LogReader]: ...

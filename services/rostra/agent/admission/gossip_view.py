@@ -1,4 +1,4 @@
-"""The servers of the datacenter, and the number of its members, as this node's gossip shows them."""
+"""Tracks the datacenter's servers and member names from this node's gossip, so that certificate renewal knows where to send requests."""
 
 from __future__ import annotations
 
@@ -14,15 +14,17 @@ from rostra.errors import RostraError
 
 
 class GossipView:
+    """The members as gossip last reported them. ``follow`` keeps it up to date."""
+
     def __init__(self, datacenter: str) -> None:
         self.servers: dict[str, Member] = {}
-        """By name, in any state."""
+        """The servers by name, in any state."""
         self.members: set[str] = set()
         """The names of servers and clients."""
         self.changed = asyncio.Event()
-        """Set when a server has changed. The reader clears it."""
+        """Set when a server has changed. The consumer clears it."""
         self.is_lost = False
-        """The watch has ended, and no new one has named the members yet."""
+        """Whether the watch on gossip has broken, and no new watch has delivered the members yet."""
         self._datacenter = datacenter
 
     @property
@@ -37,13 +39,13 @@ class GossipView:
 
     @property
     def issuers(self) -> list[Issuer]:
-        """The living servers that issue certificates."""
+        """The live servers that issue certificates."""
         return [issuer for each in self.living if (issuer := issuer_of(each))]
 
     async def follow(self, gossip: GossipClient) -> None:
-        """Runs until cancelled."""
+        """Watches the members until cancelled, and reconnects after errors."""
         while True:
-            with suppress(RostraError):  # gossip starts or stops, or its process is out of reach
+            with suppress(RostraError):  # gossip is starting or stopping, or its process is unreachable
                 async for event in gossip.watch_members():
                     self.see(event)
             if self.servers and not self.is_lost:

@@ -1,4 +1,9 @@
-"""Asks the servers of a cluster for admission."""
+"""The client side of admission: a new node presents its invitation at the admission ports of the servers.
+
+An invitation contains server addresses, the fingerprint of the cluster's CA ("authority") and a secret. The node first fetches a server's
+CA certificate and compares the fingerprint. Only then does it send the secret, over a connection verified with that CA. The response has
+the node's certificate and gossip keys or, for a server, the cluster secrets (``heritage``).
+"""
 
 from __future__ import annotations
 
@@ -34,16 +39,18 @@ TRY_AGAIN_S: Final = 2.0
 START_ANEW: Final = "start this server with that file and an empty data directory"
 
 AdmitFor: TypeAlias = Callable[[bytes], Admit]
-"""Returns the request for admission, signed for the server with this certificate."""
+"""A function that takes a server's certificate, and returns the admission request signed for that server."""
 
 
 class OtherAuthority(Unavailable):
-    """The server does not have the authority of the invitation."""
+    """The server does not have the CA that the invitation names."""
 
 
 class JoiningNode:
-    """Asks at the addresses of the invitation, and at the hosts of ``-retry-join``. Only a server that proves the authority of the
-    invitation gets its secret."""
+    """Requests admission at the addresses in the invitation and at the ``-retry-join`` hosts.
+
+    The invitation's secret is sent only to a server whose certificate is verified by the invitation's CA.
+    """
 
     def __init__(self, settings: Settings, invite: Invite, environment: Environment = REAL) -> None:
         self._settings = settings
@@ -57,7 +64,7 @@ class JoiningNode:
         self._has_met_founder = False
 
     async def admitted(self, request: AdmitFor) -> AdmissionResponse:
-        """Asks until a server decides. Raises ``RostraError`` for a refusal."""
+        """Retries until a server admits this node, and returns its response. Raises ``RostraError`` if the node is refused."""
         while (response := await self.ask_once(request)) is None:  # noqa: ASYNC110
             await asyncio.sleep(TRY_AGAIN_S)
         return response
@@ -73,7 +80,7 @@ class JoiningNode:
         return response
 
     async def ask_once(self, request: AdmitFor) -> AdmissionResponse | None:
-        """Like ``admitted``, but returns None if no server can decide now."""
+        """Tries each server once. Returns None if none can decide now, and raises ``RostraError`` if the node is refused."""
         addresses = await self._addresses()
         try:
             return await first_response(addresses, lambda address: self._ask(address, request))
@@ -89,7 +96,10 @@ class JoiningNode:
         return None
 
     def _advice_to_bootstrap(self) -> dict[str, str]:
-        """Servers that all start from ``cluster.json`` without ``-bootstrap-expect`` would wait for each other forever."""
+        """Returns log fields that suggest ``-bootstrap-expect``, or an empty dict if that advice does not apply.
+
+        Servers that all start from ``cluster.json`` without that flag would wait for each other forever.
+        """
         settings = self._settings
         if settings.admission.cluster_file is None or settings.server.voters_expected or settings.etcd.is_on or self._has_met_founder:
             return {}
@@ -97,15 +107,18 @@ class JoiningNode:
         return {"advice": f"This server only joins an existing cluster. For a new one, restart the servers with -bootstrap-expect {count}"}
 
     def _explained(self, reason: str) -> str:
-        """A server cannot tell a process with a wrong node key from another node with the same name."""
+        """Adds advice on ``-node-key-file`` to a name conflict. To a server, a wrong node key is indistinguishable from another node."""
         node = self._settings.identity.node_name
         if self._settings.admission.node_key and f"rostra node remove {node}" in reason:
             return f"{node} was admitted with another key. If this process belongs to it, correct -node-key-file. Otherwise: {reason}"
         return reason
 
     async def finds_cluster(self) -> bool:
-        """Whether a server answers whose cluster has begun. If none does, raises ``OtherAuthority`` for a server without the CA of the
-        invitation: it may be of this cluster, after more changes of the CA than it remembers."""
+        """Whether a server of an already bootstrapped cluster responds.
+
+        If none does, but a server without the invitation's CA was found, raises ``OtherAuthority``. That server may still belong to this
+        cluster, if the CA has been rotated more often than the server remembers.
+        """
         others: list[OtherAuthority] = []
 
         async def has_begun(address: str) -> bool:
@@ -122,8 +135,10 @@ class JoiningNode:
         return is_found
 
     async def recognised(self, epoch: int) -> AdmissionResponse | None:
-        """The secrets of a cluster that has a server with the key of ``-node-key-file``; None if none answers so. ``epoch`` is that of
-        the secrets at hand."""
+        """Fetches the secrets from a cluster that already has a server with the key in ``-node-key-file``. Returns None if there is none.
+
+        ``epoch`` is the generation number of the secrets that the caller already has.
+        """
 
         async def report(address: str) -> AdmissionResponse | None:
             return await self._report(address, client_context(authorities=await self._authority_at(address)), epoch)
@@ -139,7 +154,7 @@ class JoiningNode:
         return list(dict.fromkeys([*await admission_addresses(self._settings, known), *await own_ports(self._settings)]))
 
     async def _report(self, address: str, context: SSLContext, epoch: int = 0) -> AdmissionResponse | None:
-        """A process with the key of a server needs no invitation. None: the cluster has no such server."""
+        """Fetches the secrets with the node key, which needs no invitation. Returns None without a key, or if no server has that key."""
         key, node = self._settings.admission.node_key, self._settings.identity.node_name
         if not key:
             return None
@@ -155,13 +170,16 @@ class JoiningNode:
         try:
             return await self._report(address, context) or await self._environment.ask(address, context, self._name, request)
         except PermissionDenied:
-            if response := await self._report(address, context):  # another process of this server has just used the invitation up
+            if response := await self._report(address, context):  # another process of this server has just used up the invitation
                 return response
             raise
 
     async def _authority_at(self, address: str) -> str:
-        """The certificate that has the fingerprint of the invitation. The server is not verified yet, so its response can only make this
-        node go on to the next one, or keep it from beginning a cluster."""
+        """Fetches the server's CA certificates, and returns the one with the invitation's fingerprint.
+
+        The server is not verified yet. A forged response can only make this node try the next server, or keep it from bootstrapping a
+        cluster.
+        """
         response = await self._environment.ask(address, client_context(is_verified=False), self._name, ShowAuthority())
         shown = shown_authorities(response)
         if not shown:
@@ -178,7 +196,10 @@ class JoiningNode:
         return authority.decode()
 
     def _end_if_hopeless(self, failure: NoAnswer) -> None:
-        """With ``-retry-join``, the next round may find other servers."""
+        """Raises ``RostraError`` if retrying is pointless: the invitation has expired, or all servers have another CA.
+
+        The second case does not apply with ``-retry-join``, because the next round may find other servers.
+        """
         if not self._settings.join.retry_join and failure.reasons and all(isinstance(each, OtherAuthority) for each in failure.reasons):
             raise RostraError(f"{self._flag}: {failure}")
         if 0 < self._invite.expires_s < self._environment.date().timestamp():
@@ -187,9 +208,11 @@ class JoiningNode:
 
 
 class LateAdmission(Part):
-    """A part of the process with consensus, on a server that has started with the secrets of ``cluster.json``. The cluster may have been
-    out of reach only. So the server goes on looking until it has a log. Once admitted, it gets the present secrets like any member that
-    was off."""
+    """Keeps searching for an existing cluster after a server has started with the secrets in ``cluster.json``.
+
+    The cluster may have been only temporarily unreachable, so the search continues until the server has a Raft log. Once admitted, the
+    server fetches the current secrets like any member that was offline. This runs in the process that has consensus.
+    """
 
     name = "admission"
 
@@ -223,7 +246,7 @@ class LateAdmission(Part):
 
 
 def shown_authorities(response: AdmissionResponse) -> list[bytes]:
-    """The certificates in the response to ``ShowAuthority``, in PEM; none if one of them is invalid."""
+    """Returns the CA certificates in the response to ``ShowAuthority``, in PEM. Returns an empty list if any of them is invalid."""
     try:
         return [first_certificate((each + PEM_FOOTER).encode()) for each in response.authority.split(PEM_FOOTER)[:-1]]
     except (ValueError, InvalidVersion):
@@ -231,7 +254,7 @@ def shown_authorities(response: AdmissionResponse) -> list[bytes]:
 
 
 async def any_server(settings: Settings, environment: Environment) -> str:
-    """The admission port of another server of any cluster at ``-retry-join``; empty if none answers."""
+    """Returns the admission port of another server, of any cluster, at the ``-retry-join`` hosts. Empty if none responds."""
 
     async def ask(address: str) -> str:
         if address in own:
@@ -241,7 +264,7 @@ async def any_server(settings: Settings, environment: Environment) -> str:
 
     async def answering(address: str) -> str:
         try:
-            if settings.admission.is_apart:  # the gossip host of this server would refer to its own catalog
+            if settings.admission.is_apart:  # the gossip host of this server would redirect to its own catalog
                 return await ask(address)
             return await first_response([address], ask)
         except RostraError:

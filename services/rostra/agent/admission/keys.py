@@ -1,5 +1,9 @@
-"""Writes and reads the keys and certificates of a node. Each file is replaced atomically, and the node's key never changes. A server has
-all secrets in one file, from which it repairs the others at its start."""
+"""Creates, reads and writes the keys and certificates of a node, in the directory ``admission`` of its data directory.
+
+Each file is replaced atomically, and the node's own key never changes. A server also has all cluster secrets in one file, from which it
+repairs the other files at startup. An *authority* is a CA. A *bridge* is a cross-certificate in which the previous CA signs the next one,
+so that peers that trust only an old CA can verify new certificates.
+"""
 
 from __future__ import annotations
 
@@ -36,9 +40,9 @@ from rostra.gossip.storage import PoolStorage
 
 AUTHORITY_DAYS: Final = 100 * 365
 AUTHORITY_BEGINS: Final = datetime(1970, 1, 1, tzinfo=UTC)
-"""The authority must also be valid if the clock was ahead when it was made."""
+"""A CA is valid from 1970, so that it also works if the clock was ahead when it was created."""
 LOOK_S: Final = 0.5
-"""Each process of a node looks for new files this often."""
+"""How often each process of a node polls for new files."""
 
 
 def new_authority() -> KeyPair:
@@ -46,7 +50,7 @@ def new_authority() -> KeyPair:
 
 
 def with_new_authority(secrets: ClusterSecrets) -> ClusterSecrets:
-    """The first step of a change. The old key signs the bridge, and is not kept."""
+    """Returns the secrets with a new CA, as the first step of a rotation. The old CA key signs the bridge, and is then discarded."""
     new = new_authority()
     return replace(
         secrets,
@@ -59,7 +63,7 @@ def with_new_authority(secrets: ClusterSecrets) -> ClusterSecrets:
 
 
 def is_servers_name(name: str, names: CertificateNames) -> bool:
-    """Whether a certificate with this name could be taken for that of a server, of any datacenter."""
+    """Whether a certificate with this name could be mistaken for a server's certificate, in any datacenter."""
     return bool(re.fullmatch(rf"(.*\.)?(server|\*)\.[^.]+\.{re.escape(names.server.split('.', 2)[2])}\.?", name.lower()))
 
 
@@ -74,7 +78,10 @@ def certify_member(
     now: datetime,
     further_names: Sequence[str] = (),
 ) -> bytes:
-    """The certificate of an admitted ``server`` or ``client`` with this public key, and the bridges. It also serves for HTTPS."""
+    """Issues the certificate of an admitted node for the public ``key``, and returns it followed by the bridges.
+
+    ``kind`` is ``server`` or ``client``. The certificate is also used for HTTPS.
+    """
     own = f"{node.lower()}.node.{names.server.split('.', 2)[2]}"
     hosts = [names.server if kind == "server" else names.client, "localhost", *([] if is_servers_name(own, names) else [own])]
     hosts += further_names
@@ -86,22 +93,25 @@ def certify_member(
 
 
 def certify_link(secrets: ClusterSecrets, member: str, key: bytes, lifetime: timedelta, now: datetime) -> bytes:
-    """Returns the certificate of a link, with the bridges. It is valid only for client authentication, and names no agent or address."""
+    """Issues the certificate of a link (another cluster that reads this one), and returns it followed by the bridges.
+
+    It is valid only for client authentication, and names no agent or address.
+    """
     leaf = certify(_signer(secrets), "cli", read_public_key(key), now, lifetime, [LINK_HOST], uri=NODE_URI + member)
     return leaf + "".join(secrets.bridges).encode()
 
 
 class NodeKeys:
-    """The methods raise ``OSError`` if a file cannot be read or written."""
+    """The node's key and certificate files. Methods raise ``OSError`` if a file cannot be read or written."""
 
     def __init__(self, settings: Settings, date: Callable[[], datetime] = utc_now) -> None:
         self.directory = AdmissionDirectory(settings.server.data_dir)
         self.date = date
-        """The wall clock, from which new certificates are valid."""
+        """The wall clock, which sets the start of a new certificate's validity."""
         self._settings = settings
 
     def public_key(self) -> bytes:
-        """In PEM. The first call makes the private key."""
+        """Returns the node's public key in PEM. The first call creates the private key."""
         if not self.directory.key.exists():
             make_directory(self.directory.path)
             replace_file(self.directory.key, self._settings.admission.node_key or make_key())
@@ -111,7 +121,7 @@ class NodeKeys:
             raise RostraError(f"{self.directory.key} holds no private key in PEM") from None
 
     def authority(self) -> KeyPair:
-        """That of a server with ``auto_encrypt``."""
+        """Returns the CA certificate and key from this server's files. With ``auto_encrypt``, this CA signs client certificates."""
         return KeyPair(self.directory.authority.read_bytes(), self.directory.authority_key.read_bytes())
 
     def keep_authority(self, authority: KeyPair) -> None:
@@ -120,21 +130,24 @@ class NodeKeys:
         replace_file(self.directory.authority, authority.certificate)
 
     def authority_name(self) -> str:
-        """As in the gossip tag of a server; empty if the node has no usable authority."""
+        """Returns the short fingerprint of the node's CA, as in a server's gossip tag. Empty if the node has no usable CA file."""
         try:
             return short_fingerprint(fingerprint(self.directory.authority.read_bytes()))
         except (FileNotFoundError, ValueError):
             return ""
 
     def keep_cluster_secrets(self, secrets: ClusterSecrets, names: CertificateNames, address: str = "") -> None:
-        """Stores the secrets of a server, and what follows from them. The gossip keys in use are those of ``keep_gossip_keys``."""
+        """Stores a server's secrets, and the CA files and certificate derived from them. ``keep_gossip_keys`` writes the gossip
+        keyrings."""
         make_directory(self.directory.path)
         _keep(self.directory.secrets, msgspec.json.encode(secrets))
         self.certify_server(names, address, is_due=False)
 
     def certify_server(self, names: CertificateNames, address: str = "", *, is_due: bool = True) -> bool:
-        """Issues this server's own certificate if it ``is_due``, or has other names or another authority. Returns whether it did. It needs
-        no other server, so a cluster can start after all certificates have ended."""
+        """Issues this server's own certificate if ``is_due``, or if its names or its CA have changed. Returns whether it did.
+
+        No other server is needed, so a cluster can start after all its certificates have expired.
+        """
         secrets, file = self._stored(), self.directory.certificate
         _keep(self.directory.authority_key, secrets.authority_key.encode())
         _keep(self.directory.authority, "".join(secrets.trusted).encode())
@@ -147,13 +160,13 @@ class NodeKeys:
         return True
 
     def keep_response(self, certificate: str, authorities: str) -> None:
-        """Stores what an admitted client trusts, and its new certificate unless that is empty."""
+        """Stores the CAs that an admitted client trusts, and its new certificate unless that is empty."""
         _keep(self.directory.authority, authorities.encode())
         if certificate:
             replace_file(self.directory.certificate, certificate.encode())
 
     def keep_certificate(self, certificate: str, authority: str) -> None:
-        """Stores a client's certificate, and the authority that has issued it."""
+        """Stores a client's certificate, and the CA that issued it."""
         replace_file(self.directory.certificate, certificate.encode())
         replace_file(self.directory.authority, authority.encode())
 
@@ -162,7 +175,7 @@ class NodeKeys:
         return timedelta(seconds=self._settings.admission.certificate_lifetime_s)
 
     def gossip_keys(self, pool: str = "lan") -> tuple[bytes, ...]:
-        """The present keys, which ``rostra keyring`` may have changed. Raises ``RostraError`` if there are none."""
+        """Returns the pool's current gossip keys, which ``rostra keyring`` may have changed. Raises ``RostraError`` if there are none."""
         storage = PoolStorage(self.directory.data / "gossip", pool)
         try:
             keys = storage.load_keys()
@@ -179,7 +192,10 @@ class NodeKeys:
             PoolStorage(self.directory.data / "gossip", pool).save_keys(keys)
 
     def cluster_secrets(self) -> ClusterSecrets:
-        """Raises ``RostraError`` instead of ``OSError``: a backup without it could not bring the clients back."""
+        """Returns the cluster secrets from this server's files.
+
+        Raises ``RostraError`` instead of ``OSError`` if they cannot be read. A backup without the secrets could not bring the clients back.
+        """
         try:
             stored = self._stored()
             return stored if self._settings.admission.is_apart else replace(stored, gossip_keys=self.gossip_keys())
@@ -187,7 +203,7 @@ class NodeKeys:
             raise RostraError(f"{error.filename}: {error.strerror}") from None
 
     def _stored(self) -> ClusterSecrets:
-        """A server that version 0.3 has admitted has only the files of the authority at first."""
+        """Reads the secrets file. A server admitted by version 0.3 initially lacks it, so the CA files serve as a fallback."""
         try:
             return msgspec.json.decode(self.directory.secrets.read_bytes(), type=ClusterSecrets)
         except FileNotFoundError:

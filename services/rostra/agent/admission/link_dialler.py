@@ -1,4 +1,8 @@
-"""Uses a link invitation at the provider's admission port (docs/design/links.md)."""
+"""Redeems an invitation to link this cluster to another one, the *provider*, at its admission port (docs/design/links.md).
+
+A link lets this cluster read the provider's catalog. The result is a ``ClusterLink`` record with the link's private key, the provider's CA
+certificates ("authorities") and its admission ports ("issuers").
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ from rostra.errors import BadRequest, Conflict, PermissionDenied, Unavailable
 
 
 class LinkDialler:
-    """A ``rostra.catalog.links.dialling.Dialler``."""
+    """Implements ``rostra.catalog.links.dialling.Dialler``."""
 
     def __init__(self, environment: Environment = REAL) -> None:
         self._environment = environment
@@ -40,6 +44,7 @@ class LinkDialler:
     async def redeem(
         self, invite: LinkInvite, name: str, hosts: Sequence[str], replaced: ClusterLink | None, before_use: Callable[[], Awaitable[None]]
     ) -> ClusterLink:
+        """Checks the invitation with a dry run, awaits ``before_use``, then uses the invitation and returns the new link."""
         link = _new_link(invite, name, hosts)
         provider = _InvitingProvider(self._environment, invite, link, replaced)
         request = AdmitLink(invite.secret, invite.expires_s, public_part(link.private_key.encode()).decode())
@@ -63,7 +68,10 @@ class LinkDialler:
 
 
 class _InvitingProvider:
-    """Sends requests only to servers that prove the invitation's CA, and also a CA of the link that is ``replaced``."""
+    """Sends requests only to provider servers that the invitation's CA verifies.
+
+    If an existing link is being ``replaced``, one of that link's CAs must verify the server too.
+    """
 
     def __init__(self, environment: Environment, invite: LinkInvite, link: ClusterLink, replaced: ClusterLink | None) -> None:
         self._ask = environment.ask
@@ -72,10 +80,13 @@ class _InvitingProvider:
         self._addresses = at_hosts(link.issuers, link.hosts)
         self._replaced = replaced
         self._verified: dict[str, tuple[SSLContext, bytes]] = {}
-        """By address: the context with the invitation's CA, and the certificate that the replaced link's CAs have verified."""
+        """For each address: a TLS context with the invitation's CA, and the server certificate that the replaced link's CAs verified."""
 
     async def ask(self, request: AdmitLink) -> AdmissionResponse:
-        """Raises ``BadRequest`` for a refusal, and otherwise ``Unavailable``. Only a dry run goes to several servers at once."""
+        """Sends the request to the provider. Raises ``BadRequest`` for a refusal, and ``Unavailable`` for any other failure.
+
+        Only a dry run is sent to several servers concurrently.
+        """
         try:
             return await ask_any(self._addresses, lambda address: self._ask_at(address, request), is_sequential=not request.is_dry_run)
         except PermissionDenied as error:  # as a 403, it would blame the operator's token
@@ -126,7 +137,7 @@ class _InvitingProvider:
 
 
 def _new_link(invite: LinkInvite, name: str, hosts: Sequence[str]) -> ClusterLink:
-    """Returns a record with a new key, and without what only the provider's response has."""
+    """Returns a link record with a new private key. The fields that come from the provider's response are still empty."""
     server_name = CertificateNames.of(invite.datacenter, invite.domain).server
     issuers = valid_addresses(invite.addresses)
     if not (issuers and is_host(server_name)):

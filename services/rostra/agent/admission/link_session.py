@@ -1,4 +1,8 @@
-"""Reports to a link's provider, and opens channels with the certificate that it returns. The provider's responses are untrusted input."""
+"""Renews the certificate of a link, and opens gRPC channels with it (docs/design/links.md).
+
+A link lets this cluster read another one, the *provider*. A *report* is a signed request to the provider's admission port, which returns a
+new certificate, the provider's CAs ("authorities") and its addresses. These responses are untrusted input.
+"""
 
 from __future__ import annotations
 
@@ -31,9 +35,9 @@ from rostra.common.rpc.targets import host_name
 from rostra.errors import NoPath, PermissionDenied, RostraError, Unavailable
 
 NEXT_SERVER_S: Final = 1.5
-"""Another server is asked after this time without a response. A report takes three round trips."""
+"""How long to wait for a response before also trying the next server. A report takes three round trips."""
 ROUND_S: Final = 8.0
-"""The time limit for one request to all servers. It exceeds the hold time, after which a server reports that it has no leader."""
+"""The time limit for trying all servers. It exceeds ``rpc_hold_timeout``, after which a server responds that it has no leader."""
 INVALID_PEM: Final = (ValueError, OSError, UnsupportedAlgorithm, x509.InvalidVersion)
 
 
@@ -44,7 +48,7 @@ class _Credentials(NamedTuple):
 
 
 class ProviderSession:
-    """A ``rostra.catalog.links.dialling.LinkSession``. Its channels trust only the link's CAs."""
+    """Implements ``rostra.catalog.links.dialling.LinkSession``. Its channels trust only the link's CAs."""
 
     def __init__(self, environment: Environment, on_failure: Callable[[], None]) -> None:
         self.generation = 0
@@ -53,9 +57,9 @@ class ProviderSession:
         self._credentials: _Credentials | None = None
         self._channels: weakref.WeakSet[RenewableChannel] = weakref.WeakSet()
         self._last_address = ""
-        """The admission port that responded last. It is asked first."""
+        """The admission port that responded last. It is tried first."""
         self._cluster = ""
-        """The provider's last cluster ID. It lets a provider that has lost its data tell this link from a revoked one."""
+        """The provider's last cluster ID. It lets a provider that has lost its data distinguish this link from a revoked one."""
 
     async def report(self, link: ClusterLink, *, is_quiet: bool) -> ClusterLink:
         key = link.private_key.encode()
@@ -86,7 +90,11 @@ class ProviderSession:
         return channel
 
     def _take(self, new: _Credentials) -> None:
-        """Each report returns a new certificate. Using it costs new connections, so the current one serves for half of its lifetime."""
+        """Switches to the new credentials if the current ones are outdated, and reconnects the channels that need it.
+
+        Each report returns a new certificate, but switching requires new connections. A certificate is therefore used for half its
+        lifetime.
+        """
         is_replaced = self._credentials is None or _is_outdated(self._credentials, new)
         if is_replaced:
             self._credentials = new
@@ -106,8 +114,11 @@ class ProviderSession:
 async def ask_any(
     addresses: Sequence[str], ask: Callable[[str], Awaitable[AdmissionResponse]], *, is_sequential: bool = False
 ) -> AdmissionResponse:
-    """Returns the first response, without waiting for a server that hangs unless ``is_sequential``. Raises ``PermissionDenied`` for
-    the first final refusal, and otherwise ``Unavailable``."""
+    """Tries the addresses in order, and returns the first response.
+
+    Unless ``is_sequential``, a slow server does not delay the next attempt for long. Raises ``PermissionDenied`` for the first final
+    refusal, and ``Unavailable`` for any other failure.
+    """
     reasons = {address: f"{address}: no response" for address in addresses}
 
     async def ask_one(address: str) -> AdmissionResponse | PermissionDenied:
@@ -150,7 +161,7 @@ def valid_addresses(addresses: Iterable[str]) -> tuple[str, ...]:
 
 
 def _credentials_in(response: AdmissionResponse, link: ClusterLink) -> _Credentials:
-    """Raises ``Unavailable`` for an unusable response."""
+    """Extracts the link's new credentials from a response. Raises ``Unavailable`` if the response is unusable."""
     try:
         certificate = x509.load_pem_x509_certificates(response.certificate.encode())[0]
         key = certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
@@ -162,7 +173,10 @@ def _credentials_in(response: AdmissionResponse, link: ClusterLink) -> _Credenti
 
 
 def _is_outdated(old: _Credentials, new: _Credentials) -> bool:
-    """Compares the dates of the two certificates, so only the provider's clock matters, and a correction of it is followed."""
+    """Whether ``old`` must be replaced: the CAs have changed, half its lifetime has passed, or the provider's clock was set back.
+
+    Only the dates of the two certificates are compared, so the local clock does not matter.
+    """
     shift = abs(new.certificate.not_valid_before_utc - old.certificate.not_valid_before_utc)
     lifetime = old.certificate.not_valid_after_utc - old.certificate.not_valid_before_utc - BACKDATED
     is_ahead = new.certificate.not_valid_before_utc < old.certificate.not_valid_before_utc and shift >= BACKDATED

@@ -1,4 +1,7 @@
-"""Whether a server may start on a log that it reads before its roles run (docs/design/admission.md#on-etcd). Pure."""
+"""Decides whether a server may start on the log that it finds in etcd (docs/design/admission.md#on-etcd).
+
+The functions perform no I/O. They inspect the ``Store`` that results from replaying the log before the server's roles start.
+"""
 
 from __future__ import annotations
 
@@ -15,16 +18,16 @@ from rostra.errors import Conflict
 
 
 class Known(NamedTuple):
-    """What a server knows of its cluster."""
+    """The values by which a server recognises the log of its own cluster."""
 
     fingerprints: Collection[bytes]
-    """Those of its certificate authorities."""
+    """The fingerprints of the CAs that the server knows."""
     token: str
-    """The secret of its invitation or its record. The log keeps only the last authorities, so an old file is recognised by this."""
+    """The secret of the server's invitation or token. The log keeps only the latest CAs, so this identifies a server with older files."""
 
 
 def secrets_for(store: Store, known: Known) -> ClusterSecrets:
-    """The secrets in a log that is not empty. Raises ``Conflict`` unless it is the log of the known cluster."""
+    """Returns the cluster secrets in a non-empty log. Raises ``Conflict`` unless the log belongs to the server's own cluster."""
     secrets = store.access.cluster_secrets
     if secrets is None:
         raise Conflict("it is the log of a cluster that did not begin with rostra init: choose another etcd.prefix")
@@ -34,7 +37,10 @@ def secrets_for(store: Store, known: Known) -> ClusterSecrets:
 
 
 def require_unused(store: Store, saved: ClusterSecrets) -> None:
-    """For a start from a backup. Raises ``Conflict`` unless the log has only the backup's secrets, which an interrupted start leaves."""
+    """Checks that a backup may bootstrap a cluster on this log.
+
+    Raises ``Conflict`` unless the log contains only the backup's secrets, as it does after an interrupted start.
+    """
     secrets = store.access.cluster_secrets
     if secrets is None or secrets.authority != saved.authority or has_begun(store):
         raise Conflict(
@@ -44,8 +50,10 @@ def require_unused(store: Store, saved: ClusterSecrets) -> None:
 
 
 def node_id_of_name(store: Store, name: str) -> str:
-    """The node ID that a new server takes over with this name; empty if there is none. Raises ``Conflict`` if the name is not a
-    server's to take."""
+    """Returns the node ID that a new server with this name inherits, or an empty string if there is none.
+
+    Raises ``Conflict`` if the name belongs to a client or to a node that was registered without an agent.
+    """
     node, is_member = store.nodes.get(fold(name)), store.access.member(name) is not None
     if is_member and not is_admitted_server(store, name):
         raise Conflict(f"a client has the name {name}: choose another with -node, or run rostra node remove {name}")

@@ -1,4 +1,11 @@
-"""Answers the requests at the admission port. The catalog decides, and this module signs. It never signs a server's name."""
+"""Handles the requests at a server's admission port: admits nodes and links, and renews their credentials.
+
+The catalog decides whether to grant a request, and this module signs the certificate. It never signs a certificate with a server's name.
+Servers receive the cluster secrets (the field ``heritage``) instead, and sign their own.
+
+A *report* (``Renew``) is an admitted node's request for its current credentials, and the *epoch* is the generation number of the secrets.
+An *authority* is a CA, an *edge* is a replica of DNS or the gateway, and a *link* is another cluster that reads this one.
+"""
 
 from __future__ import annotations
 
@@ -33,13 +40,13 @@ log = logging.getLogger("rostra.agent")
 
 MAX_FAILURES: Final = 30
 FAILURES_PER_S: Final = 2.0
-"""Refused requests from one address: so many at once, and then at this rate."""
+"""The rate limit for refused requests from one address, after a burst of ``MAX_FAILURES``."""
 
 _REQUESTS: Final = Counter("rostra_admission_requests", "Requests to admit a node or to renew its certificate", ["kind", "outcome"])
 
 
 class Catalog(Protocol):
-    """What the port needs of the catalog in its process. With ``auto_encrypt``, the four attributes are None."""
+    """The interface to the catalog in the same process. With ``auto_encrypt``, the four attributes are None."""
 
     admissions: Admissions | None
     link_provider: LinkProvider | None
@@ -48,14 +55,14 @@ class Catalog(Protocol):
 
     @property
     def is_new(self) -> bool:
-        """Whether the server still waits for the beginning of its cluster."""
+        """Whether the server is still waiting for its cluster to bootstrap."""
 
     async def check_renewal(self, node: str, secret: str) -> None:
         """Raises ``PermissionDenied`` unless the token may get a client's certificate for the node."""
 
 
 class Office:
-    """``keys`` has the authority of this server."""
+    """Turns admission requests into responses. ``keys`` provides this server's key and CA files."""
 
     def __init__(self, catalog: Catalog, keys: NodeKeys, names: CertificateNames) -> None:
         self._catalog = catalog
@@ -64,7 +71,7 @@ class Office:
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S, "too many refused requests from this address")
 
     async def answer(self, request: Request, host: str) -> AdmissionResponse:
-        """Runs in a task of its own."""
+        """Returns the response to a request from ``host``; errors become error responses. Each call must run in its own task."""
         kind = "admit" if isinstance(request, Admit | AdmitLink) else "renew"
         CLIENT.set(host)
         try:
@@ -134,7 +141,7 @@ class Office:
         own_key = await on_disk(self._keys.public_key)
         has_key = is_signed(request, own_key)
         if request.quiet and has_key and request.key.encode() == own_key:
-            # A process of this server. The log may be out of reach until that process has the secrets of these files.
+            # The caller is a process of this server. The log may be unreachable until it has the secrets from this process's files.
             stored = await on_disk(self._keys.cluster_secrets)
             if stored.epoch > report.epoch:
                 return replace(self._with_servers(AdmissionResponse(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
@@ -174,7 +181,7 @@ class Office:
         )
 
     def _with_servers(self, response: AdmissionResponse, *, for_link: bool = False) -> AdmissionResponse:
-        """Adds the addresses of the servers. A certificate is renewed also while gossip does not answer."""
+        """Adds the servers' addresses to the response. If gossip is unavailable, they are omitted, so that renewal still works."""
         assert self._catalog.admissions is not None
         try:
             servers = self._catalog.admissions.servers()
@@ -186,7 +193,8 @@ class Office:
         return replace(response, servers=tuple(host_port(server.address, server.port) for server in servers), issuers=issuers)
 
     def _authorities(self) -> str:
-        """From the files, because the certificate of this port follows them."""
+        """Returns the CA certificates in PEM. They are read from the files, not the log, because this port's certificate follows the
+        files."""
         if self._catalog.reports is None:
             return self._keys.directory.authority.read_text()
         secrets = self._keys.cluster_secrets()

@@ -1,4 +1,8 @@
-"""One process writes the admission files of a data directory, and the others there wait for them."""
+"""Coordinates the processes that share a data directory: one writes the node's keys and certificates, and the others wait for them.
+
+The writer is normally the process with gossip. With ``-node-key-file``, the processes of a server may have separate directories, and each
+then writes its own files.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,10 @@ def has_catalogs_directory(settings: Settings) -> bool:
 
 @contextmanager
 def only_writer(settings: Settings) -> Iterator[None]:
-    """Raises ``RostraError`` if another process writes the admission files of this directory. Without a key file, only gossip does."""
+    """Holds the lock for writing this directory's admission files. Raises ``RostraError`` if another process holds it.
+
+    Without ``-node-key-file``, no lock is needed, because only the gossip process writes.
+    """
     if not (settings.admission.node_key and settings.writes_admission_files):
         yield
         return
@@ -47,9 +54,12 @@ def only_writer(settings: Settings) -> Iterator[None]:
 
 
 async def wait_for_files(settings: Settings, last: Path) -> None:
-    """Returns when a process without gossip can start. ``last`` is the file that the process with gossip writes last. Raises
-    ``RostraError`` if that process turns out to have another data directory."""
-    needs_files = settings.tls.internal_rpc.renews_itself  # else the process has a certificate, and reads the files when they come
+    """Waits until a process without gossip has the files that it needs to start.
+
+    ``last`` is the file that the gossip process writes last. Raises ``RostraError`` if that process turns out to use another data
+    directory.
+    """
+    needs_files = settings.tls.internal_rpc.renews_itself  # otherwise the process has its own certificate, and reads the files later
     serves_clients = not SERVER_ROLES.isdisjoint(settings.roles.run) and not settings.roles.observer
     if _exists(last) or not (needs_files or serves_clients):
         return
@@ -60,7 +70,11 @@ async def wait_for_files(settings: Settings, last: Path) -> None:
 
 
 async def _require_shared_directory(settings: Settings, last: Path) -> None:
-    """An address proves nothing, because containers share a volume. But gossip locks its directory before it opens its listener."""
+    """Waits for evidence that gossip uses this data directory, and raises ``RostraError`` if it uses another one.
+
+    Gossip's address is no evidence, because containers can share a volume. But gossip locks its directory before it opens its port, so an
+    open port without a lock file proves that the directories differ.
+    """
     data, failures = Path(settings.server.data_dir), Failures("no process with gossip uses the data directory of this one")
     listeners = on_tcp(settings.roles.gossip)
     while True:
@@ -84,5 +98,5 @@ def _advice(settings: Settings) -> str:
 
 
 def _exists(file: Path) -> bool:
-    """It may block, because nothing else runs yet."""
+    """Whether the file exists. Blocking the event loop is acceptable here, because nothing else runs yet."""
     return file.exists()

@@ -1,4 +1,4 @@
-"""Logs and counts how the renewals of a node end."""
+"""Logs and counts the outcomes of a node's certificate renewals."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ log = logging.getLogger("rostra.agent")
 
 WARN_AGAIN_S: Final = 600.0
 PATIENCE_S: Final = 10.0
-"""A failure is logged after this time, because servers are unknown at the start and busy during an election."""
+"""How long failures must last before they are logged. Servers are unknown at startup, and busy during an election."""
 NOT_RENEWED: Final = "the certificates of this node cannot be renewed"
 
 RENEWALS: Final = Counter("rostra_certificate_renewals", "Attempts of this node to renew its certificate", ["outcome"])
 
 
 class Failures:
-    """Logs ``event`` if failures last."""
+    """Logs the warning ``event`` when failures persist, and repeats it at most every ``WARN_AGAIN_S``."""
 
     def __init__(self, event: str) -> None:
         self._event = event
         self._warn_at: float | None = None
 
     def note(self, error: Exception) -> bool:
-        """Returns whether it has logged the failure."""
+        """Records a failure, and returns whether it was logged."""
         now = asyncio.get_running_loop().time()
         if self._warn_at is None:
             self._warn_at = now + PATIENCE_S
@@ -45,7 +45,7 @@ class Failures:
 
 
 def note_renewal(own: Certificates, date: datetime) -> None:
-    """Counts and logs a new certificate. Raises ``RostraError`` if it is of no use."""
+    """Counts and logs a new certificate. Raises ``RostraError`` if it is already due for renewal, which indicates a wrong clock."""
     lifetime = own.material.lifetimes[0]
     if lifetime.is_due(date):
         raise RostraError("the new certificate is due already: this machine's clock differs from that of the servers")

@@ -1,4 +1,8 @@
-"""The admission port: the one listener between agents that takes callers without a certificate. So everything about them has a bound."""
+"""The listener of the admission port, where servers admit nodes and renew their certificates.
+
+It is the only port between agents that accepts callers without a certificate. The number of connections, their duration and the request
+size are therefore all limited.
+"""
 
 from __future__ import annotations
 
@@ -24,15 +28,15 @@ log = logging.getLogger("rostra.agent")
 MAX_CONNECTIONS: Final = 128
 MAX_OF_HOST: Final = 8
 REQUEST_S: Final = 5.0
-"""For the handshake and the request together."""
+"""The time limit for the TLS handshake and the request together."""
 PAUSE_S: Final = 0.01
-"""After each connection. A handshake takes about a millisecond, so handshakes take at most a tenth of the event loop."""
+"""The pause after each accepted connection. A handshake takes about 1 ms, so handshakes use at most a tenth of the event loop's time."""
 
 _DROPPED: Final = Counter("rostra_admission_dropped", "Connections to the admission port that closed without a response", ["reason"])
 
 
 class AdmissionPort(Part):
-    """A part of the process. ``response`` gets each request with the caller's host."""
+    """Accepts TLS connections, and serves one request on each. The callback receives the request and the caller's host."""
 
     name = "admission port"
 
@@ -99,7 +103,7 @@ class AdmissionPort(Part):
         except (OSError, EOFError, ValueError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):
             _DROPPED.labels("malformed").inc()
         except Exception:
-            log.exception("a request to the admission port has failed")  # a stranger must not end the process
+            log.exception("a request to the admission port has failed")  # an unauthenticated caller must not be able to stop the process
         finally:
             if transport is not None:
                 transport.abort()

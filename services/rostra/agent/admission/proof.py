@@ -1,7 +1,9 @@
-"""A node signs its requests with its private key, which never leaves it. Its token is not enough: every server and backup has all tokens,
-so a thief of these would fetch the next secrets under an honest node's name.
+"""Signs and verifies a node's requests to the admission port. The node's private key never leaves the node.
 
-The signature names the key of the server that is asked, so that server cannot repeat it at another.
+A token is not enough, because every server and every backup contains all tokens. An attacker with these tokens could otherwise fetch the
+next cluster secrets in the name of an honest node.
+
+The signature covers the public key of the receiving server, so that server cannot replay the request to another one.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ Signable = TypeVar("Signable", Admit, Renew)
 
 
 def signed(request: Signable, private_key: bytes, servers_certificate: bytes) -> Signable:
-    """The key is in PEM, and the certificate in DER."""
+    """Returns the request with a signature for the server that has this certificate. The key is in PEM, and the certificate in DER."""
     key = load_private_key(private_key)
     assert isinstance(key, ec.EllipticCurvePrivateKey), "the node has made it"
     server = x509.load_der_x509_certificate(servers_certificate).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
@@ -40,6 +42,6 @@ def is_signed(request: Admit | Renew, servers_key: bytes) -> bool:
 
 
 def _statement(request: Admit | Renew, servers_key: bytes) -> bytes:
-    """Returns the signed bytes. Every later version must sign the same ones."""
+    """Returns the bytes that the signature covers. Their format must never change, because other versions verify it."""
     purpose = "admission" if isinstance(request, Admit) else "report"
     return f"rostra {purpose} of {request.node} to\n".encode() + servers_key

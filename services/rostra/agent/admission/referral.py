@@ -1,4 +1,8 @@
-"""Refers callers from the other hosts of a split server to its catalog (docs/design/processes.md#finding-admission)."""
+"""Redirects admission requests to the host that runs a split server's catalog (docs/design/processes.md#finding-admission).
+
+A split server runs its roles on several hosts, and only the catalog's host can admit nodes. Callers may know only one of the other hosts,
+so ``Referral`` listens on the admission port there, and responds with the catalog's address.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ from rostra.v1.processes_pb2 import NodeProcess
 log = logging.getLogger("rostra.agent")
 
 RELEASE_S: Final = 5.0
-"""How long a catalog tries to get the port, and how long a referral leaves it free."""
+"""How long a catalog keeps trying to bind the port, and how long a ``Referral`` leaves it free."""
 RETRY_S: Final = 0.2
 
 
@@ -53,8 +57,11 @@ class CatalogPort(AdmissionPort):
 
 
 class Referral(Part):
-    """Listens on the admission port only while the node's catalog runs on another host, so that a catalog on this host can bind it.
-    ``own_host`` is the address that this process advertises, and ``processes`` lists those of the node."""
+    """Responds to every admission request with the address of the node's catalog.
+
+    It listens only while that catalog runs on another host, and releases the port when a catalog on this host needs it. ``own_host`` is the
+    address that this process advertises, and ``processes`` returns the node's processes.
+    """
 
     name = "admission referral"
 

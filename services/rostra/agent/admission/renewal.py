@@ -1,4 +1,8 @@
-"""Keeps the certificate of a running node valid. One process of a data directory writes the files, and all there follow them."""
+"""The loop that keeps the certificate of a running node valid.
+
+In each data directory, one process renews the files: with ``Reporter`` on an admitted node, or with ``AutoEncrypt``. Every process that
+uses the directory polls the files, and loads them when they change.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +40,11 @@ log = logging.getLogger("rostra.agent")
 
 
 class Renewal(Part):
-    """A part of a process, with the one loop that gives ``Reporter`` or ``AutoEncrypt`` its steps. ``gossip`` is None unless this process
-    writes the files. ``token`` returns the secret of the agent's token. ``open_log`` is for the ``Reporter``."""
+    """Reloads changed certificate files and, in the writing process, calls ``step`` of ``Reporter`` or ``AutoEncrypt``.
+
+    ``gossip`` is None unless this process writes the files. ``token`` returns the secret of the agent's token. ``open_log`` and
+    ``siblings`` are passed to the ``Reporter``.
+    """
 
     name = "renewal"
 
@@ -61,10 +68,10 @@ class Renewal(Part):
         self._directory = AdmissionDirectory(settings.server.data_dir)
         self._stamps: Stamps = {}
         self._failed_stamps: Stamps | None = None
-        """The files whose failure to load was logged last."""
+        """The state of the files when a load failure was last logged, so that each failure is logged once."""
         self._view = GossipView(identity.datacenter)
         self._writer: Reporter | AutoEncrypt | None = None
-        """Writes the files. None: another process does."""
+        """The object that renews the files, or None if another process does that."""
         if gossip is not None and settings.admission.is_on:
             reporter = ReplicaReporter if settings.roles.is_replica else Reporter
             self._writer = reporter(settings, identity, self._own, gossip, self._view, self._follow_files, open_log, environment, siblings)
@@ -72,11 +79,11 @@ class Renewal(Part):
             self._writer = AutoEncrypt(settings, identity, self._own, token, self._view, self._follow_files, environment)
 
     def epoch(self) -> int:
-        """That of the secrets which this process has fetched itself."""
+        """Returns the epoch (generation number) of the cluster secrets that this process has fetched, or 0 if it fetches none."""
         return self._writer.epoch if isinstance(self._writer, Reporter) else 0
 
     async def start(self) -> None:
-        """An admitted server renews before its ports open."""
+        """Renews an admitted server's certificate, if necessary, before its ports open."""
         if isinstance(self._writer, Reporter):
             await self._writer.keep_files()
 
@@ -86,7 +93,7 @@ class Renewal(Part):
             await self._keep_renewing()
 
     async def sign_off(self) -> None:
-        """Removes the record of a replica. A node keeps its record for its next start."""
+        """Removes the record of a replica (DNS or gateway without a node) from the cluster. A node keeps its record for its next start."""
         if isinstance(self._writer, ReplicaReporter):
             await self._writer.sign_off()
 
@@ -103,7 +110,7 @@ class Renewal(Part):
             troubles.clear(REFUSED)
 
     async def _pause(self, *, is_short: bool) -> None:
-        """Ends early when a server changes."""
+        """Sleeps until the next iteration, or until gossip reports a change of a server."""
         if not is_short:
             await next_round(self._view.changed)
             return

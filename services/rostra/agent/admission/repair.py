@@ -1,7 +1,9 @@
-"""Checks the files of a node that was admitted earlier, before its roles start (docs/reference/data-folder.md).
+"""Checks and repairs the keys and certificates of an admitted node, before its roles start (docs/reference/data-folder.md).
 
-A server makes a corrupt file again from its other files, and every node can fetch it at the admission port. Only the private key and
-``node.json`` have no second source. A start that ends in the middle of this repeats it.
+A server rebuilds a corrupt file from its other files. Any node can also fetch replacements from a server's admission port. Only the private
+key and ``node.json`` cannot be recovered. If a repair is interrupted, the next start repeats it.
+
+An *authority* is a CA. The response field ``heritage`` holds the cluster secrets, and the *epoch* is their generation number.
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ ADMIN_ADVICE: Final = (
 
 
 class Repair:
-    """For a node whose first start is over. The methods may block, because nothing else runs yet."""
+    """Finds and replaces the corrupt files of a node that has completed its first start. Methods may block, as nothing else runs yet."""
 
     def __init__(self, settings: Settings, keys: NodeKeys, environment: Environment) -> None:
         self._settings = settings
@@ -52,7 +54,7 @@ class Repair:
         self._environment = environment
 
     def corrupt(self) -> list[Path]:
-        """The files that ``repair`` would replace. Raises ``RostraError`` for damage that only the operator can repair."""
+        """Returns the files that ``repair`` would replace. Raises ``RostraError`` for corruption that only the operator can repair."""
         directory, admission = self._directory, self._settings.admission
         if not admission.is_on:
             return self._corrupt_of_auto_encrypt()
@@ -65,12 +67,15 @@ class Repair:
         }
         if self._settings.server.enabled:
             readers[directory.authority_key] = public_part
-            if directory.secrets.exists():  # a server that version 0.3 has admitted has none at first
+            if directory.secrets.exists():  # a server admitted by version 0.3 initially lacks this file
                 readers[directory.secrets] = _secrets
         return [file for file, read in readers.items() if not is_whole(file, read)] + self._corrupt_keyrings()
 
     async def repair(self) -> None:
-        """The caller must hold the lock of the directory. Waits while it needs a server and none answers. Raises ``RostraError``."""
+        """Replaces the corrupt files, and waits if that needs a server and none responds. Raises ``RostraError``.
+
+        The caller must hold the lock of the data directory.
+        """
         corrupt = self.corrupt()
         if not self._settings.admission.is_on:
             self._repair_auto_encrypt(corrupt)
@@ -85,7 +90,7 @@ class Repair:
             log.warning(REPAIRED, extra={"file": file})
 
     async def wait_for_writer(self) -> None:
-        """For a process that only reads the files."""
+        """Waits until another process has replaced the corrupt files. Called by a process that only reads them."""
         if not (corrupt := self.corrupt()):
             return
         advice = "start or restart the gossip process to replace the file"
@@ -94,7 +99,7 @@ class Repair:
             await asyncio.sleep(LOOK_S)
 
     def check_admin_env(self) -> None:
-        """No agent needs this file after the first start, but it may be the operator's only copy of the management token."""
+        """Warns if ``admin.env`` is incomplete. The agent no longer needs it, but it may be the only copy of the management token."""
         file = self._directory.admin_env
         try:
             text = file.read_bytes()
@@ -112,12 +117,12 @@ class Repair:
             try:
                 storage.load_keys()
             except ConfigError:
-                storage.keyring_file.read_bytes()  # a file of another user is not corrupt: the start reports the ``OSError``
+                storage.keyring_file.read_bytes()  # raises ``OSError`` for another user's file, which is unreadable rather than corrupt
                 corrupt.append(storage.keyring_file)
         return corrupt
 
     async def _repair_secrets(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> None:
-        """The node reports when it runs, and then gets what has changed since these secrets."""
+        """Rewrites the files from a server's own secrets, or from a server's response. The running node fetches newer secrets later."""
         secrets = self._own_secrets(credentials, corrupt) if credentials.is_server else None
         if secrets is None:
             response = await self._fetch(credentials, corrupt)
@@ -135,7 +140,7 @@ class Repair:
             PoolStorage(file.parent, file.stem).save_keys(gossip_keys)
 
     def _own_secrets(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> ClusterSecrets | None:
-        """The secrets of a server from its whole files; None if these are not enough. A lone server has nobody to ask."""
+        """Rebuilds a server's secrets from its intact files, or returns None if they do not suffice. A lone server has no other source."""
         directory = self._directory
         has_keyring = "gossip" in self._settings.roles.run and directory.data / "gossip" / "lan.keyring" not in corrupt
         if directory.secrets.exists() and directory.secrets not in corrupt:
@@ -147,7 +152,7 @@ class Repair:
             bridges = () if directory.certificate in corrupt else tuple(_certificates(directory.certificate.read_bytes())[1:])
             key = directory.authority_key.read_text()
             secrets = ClusterSecrets(authority, key, (), credentials.domain, 0, tuple(former), bridges, trusts_former=bool(former))
-        if not secrets.epoch and has_keyring:  # the files decide until the log has the secrets
+        if not secrets.epoch and has_keyring:  # the keyring is authoritative until the log has the secrets
             secrets = msgspec.structs.replace(secrets, gossip_keys=self._keys.gossip_keys())
         return secrets if secrets.gossip_keys or not self._corrupt_keyrings() else None
 
@@ -184,7 +189,7 @@ class Repair:
         return response
 
     async def _authority_at(self, credentials: NodeCredentials, address: str, name: str) -> str:
-        """Only the newest CA that the node knows counts, because a former one may have been stolen."""
+        """Fetches the server's CA certificates, and returns the newest CA that this node knows. An older one may have been compromised."""
         newest = credentials.authorities[0] if credentials.authorities else credentials.fingerprint
         response = await self._environment.ask(address, client_context(is_verified=False), name, ShowAuthority())
         for each in shown_authorities(response):
@@ -206,7 +211,10 @@ class Repair:
         return corrupt
 
     def _repair_auto_encrypt(self, corrupt: Sequence[Path]) -> None:
-        """The running node fetches the CAs of the other servers, and a client also its certificate. The caller begins that anew."""
+        """Resets the corrupt ``auto_encrypt`` files. If the certificate is deleted, the caller repeats the first start.
+
+        The running node then fetches the CAs of the other servers again, and a client also requests a new certificate.
+        """
         directory = self._directory
         if self._settings.admission.issues:
             replace_file(directory.client_authorities, directory.authority.read_bytes())
@@ -217,7 +225,7 @@ class Repair:
 
 
 def is_whole(file: Path, read: Callable[[bytes], object]) -> bool:
-    """Whether the file exists, and ``read`` takes its content. Raises ``OSError`` if that is unknown."""
+    """Whether the file exists and ``read`` accepts its content. Raises ``OSError`` if the file cannot be read."""
     try:
         read(file.read_bytes())
     except (FileNotFoundError, ValueError, msgspec.DecodeError):
@@ -226,7 +234,7 @@ def is_whole(file: Path, read: Callable[[bytes], object]) -> bool:
 
 
 def _certificates(data: bytes) -> list[str]:
-    """Raises ``ValueError`` also for a last certificate that is cut short, which the libraries pass over."""
+    """Splits PEM data into certificates. Raises ``ValueError`` if any is invalid, or if the last is truncated, which libraries ignore."""
     *blocks, rest = data.decode().split(PEM_FOOTER)
     if rest.strip() or not blocks:
         raise ValueError("cut short")

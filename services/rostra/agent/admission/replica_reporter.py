@@ -1,4 +1,8 @@
-"""The reports of a replica of DNS or the gateway (docs/design/admission.md#replicas)."""
+"""Keeps a replica admitted: sends its reports and heartbeats to the servers' admission ports (docs/design/admission.md#replicas).
+
+A replica (an "edge") runs DNS or the gateway without gossip, so only these messages show that it is alive. A *report* renews its record in
+the replicated log and fetches its credentials. A *heartbeat* between reports is tracked only in the leader's memory.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from rostra.errors import PermissionDenied, RostraError
 log = logging.getLogger("rostra.agent")
 
 SIGN_OFF_S: Final = 4.0
-"""Enough to skip one unreachable server. With the drain time, it stays below the 10 s that Docker allows for a stop."""
+"""Long enough to skip one unreachable server. Together with the drain time, it stays below the 10 s that Docker allows for a stop."""
 ADVICE: Final = (
     "The record of a replica also expires after an hour without a report, and may be missing in a restored cluster. "
     "Start the replica again: it needs only a valid invitation"
@@ -24,14 +28,16 @@ ADVICE: Final = (
 
 
 class ReplicaReporter(Reporter):
-    """Reports each minute, and whenever it loses the gossip of its server: a removal and a missed change of the CA both look like that.
-    ``step`` raises ``RostraError`` if the cluster has no record of the replica, so that the process exits. If the cluster awaits its
-    restore, the replica keeps running, like a client."""
+    """Reports every minute, and whenever the member stream from its server breaks, which may mean a removal or a missed CA rotation.
+
+    ``step`` raises ``RostraError`` if the cluster has no record of the replica, so that the process exits. If the cluster is waiting for a
+    restore, the replica keeps running, like a client.
+    """
 
     _next_report_at = 0.0
     _next_heartbeat_at = 0.0
     _lost_at = math.inf
-    """Since when no server port has responded."""
+    """The time since which no server port has responded, or infinity while one does."""
     _state = CONNECTED
 
     async def step(self) -> bool:
@@ -66,7 +72,7 @@ class ReplicaReporter(Reporter):
         return self._view.is_lost or self._is_certificate_due() or asyncio.get_running_loop().time() >= self._next_report_at
 
     def _gives_way(self) -> bool:
-        """No change of the CA waits for a replica, so it must be as quick as a server."""
+        """Returns False. A CA rotation does not wait for replicas, so they must report as promptly as servers."""
         return False
 
     async def _store(self, response: AdmissionResponse) -> None:

@@ -1,4 +1,9 @@
-"""When a running node asks at an admission port (docs/design/admission.md#members). Pure."""
+"""Schedules a running node's reports (docs/design/admission.md#members). The module performs no I/O and reads no clock.
+
+A *report* is a request to a server's admission port for the node's current credentials. It also confirms the *epoch*, the generation number
+of the cluster secrets that the node holds. Servers announce their epoch in a gossip tag. Retries back off, and clients add a random delay
+that grows with the cluster, so that they do not overload the port.
+"""
 
 from __future__ import annotations
 
@@ -9,48 +14,57 @@ from typing import Final
 SHORTEST_PAUSE_S: Final = 0.5
 LONGEST_PAUSE_S: Final = 15.0
 SEARCH_PAUSE_S: Final = 4.0
-"""The longest pause of a client that waits for its lost servers, unless the size of the cluster demands more."""
+"""The longest pause of a client that has lost all servers. A large cluster raises it."""
 LONGEST_DOUBT_S: Final = 60.0
 REPORTS_PER_S: Final = 100
-"""What one admission port takes. Clients spread their reports so that all together stay near it."""
+"""The capacity of one admission port. Clients spread their reports so that their total stays near this rate."""
 JOINING_CLIENTS: Final = 30
-"""So many clients of a cluster join the servers that they have found. Gossip tells the others."""
+"""About how many clients join the gossip of servers that they have rediscovered. The other clients learn of them through gossip."""
 
 
 class ReportTimes:
-    """Times are in seconds of a monotonic clock. ``members`` is the size of the cluster; 0 for a server, which need not give way."""
+    """Decides when the next report is due. All times are seconds on a monotonic clock."""
 
     def __init__(self, rng: random.Random) -> None:
         self.members = 0
+        """The number of members in the cluster, which scales the delays. It stays 0 on a server, whose reports are not spread."""
         self.is_owed = True
-        """A report is due until one succeeds: at the start, and to confirm new secrets."""
+        """Whether a report is due until one succeeds, for example at startup or to confirm new secrets."""
         self.may_be_cut_off = False
-        """Gossip shows at least as many failed servers as living ones."""
+        """Whether gossip shows at least as many failed servers as live ones."""
         self._rng = rng
         self._living: Set[str] = frozenset()
-        """The names of the living servers at the last look."""
+        """The names of the live servers at the last update."""
         self._not_before = 0.0
         self._pause_s = SHORTEST_PAUSE_S
         self._news_at: float | None = None
+        """When the report that a gossip tag has triggered is due, or None."""
         self._doubt_s = 0.0
-        """Tags can be forged. Each report that a tag has caused in vain doubles the wait before the next."""
+        """The extra delay before reacting to a gossip tag. Tags can be forged, so each needless report that a tag causes doubles it."""
 
     def see_living(self, names: Set[str], now: float) -> None:
-        """Notes the living servers, to find those that have come."""
+        """Records the names of the live servers, and shortens the current pause if one of them is new."""
         if names - self._living:
             self.server_came(now)
         self._living = names
 
     def see_servers(self, living: int, failed: int, now: float) -> None:
-        """A node that may be cut off owes a report. The servers in its sight may be removed meanwhile, and then never announce the new
-        secrets. One answer is enough, because only a server with a current log answers."""
+        """Schedules a report when the numbers of live and failed servers suggest that this node has become partitioned.
+
+        The servers that it still sees may have been removed meanwhile, and would then never announce new secrets. One response is enough,
+        because only a server with a current log responds.
+        """
         was_cut_off, self.may_be_cut_off = self.may_be_cut_off, failed >= max(living, 1)
         if self.may_be_cut_off and not was_cut_off:
             self.is_owed = True
             self._not_before = max(self._not_before, now + self._spread_s())  # all clients lose the servers together
 
     def is_due(self, now: float, *, has_need: bool, has_news: bool) -> bool:
-        """``has_need``: the certificate is due, or no server is in sight. ``has_news``: a tag shows a later epoch."""
+        """Whether to send a report now.
+
+        ``has_need`` means that the certificate is due for renewal, or that gossip shows no server. ``has_news`` means that a server's
+        gossip tag shows a later epoch.
+        """
         if not has_news:
             self._news_at = None
         elif self._news_at is None:
@@ -61,7 +75,8 @@ class ReportTimes:
         return is_wanted and now >= self._not_before
 
     def answered(self, now: float, *, has_learned: bool) -> None:
-        """``has_learned``: the response had another epoch, which the node now confirms."""
+        """Records a successful report. If the response had a new epoch (``has_learned``), another report is due immediately to confirm
+        it."""
         if has_learned:
             self._doubt_s, self._pause_s, self._not_before = 0.0, SHORTEST_PAUSE_S, now
         else:
@@ -74,18 +89,21 @@ class ReportTimes:
         self._pause(now)
 
     def found_no_cluster(self, now: float) -> None:
-        """Like ``failed``, for a client whose servers are lost. It is out of service until a report succeeds, so its pauses stay short."""
+        """Records the failed report of a client that has lost all servers. Its pauses stay short, as it is out of service until one
+        succeeds."""
         pause_s = max(min(self._pause_s, SEARCH_PAUSE_S), 2 * self.members / REPORTS_PER_S)
         self._pause(now)
         self._not_before = now + pause_s * self._rng.uniform(0.5, 1.0)
 
     def is_chosen_to_join(self) -> bool:
-        """Whether this client joins servers that have answered, but that gossip does not show. A join costs a server far more than a
-        report."""
+        """Randomly decides whether this client joins servers that responded to a report, but that gossip does not show.
+
+        Only a few clients do, because a join costs a server far more than a report.
+        """
         return self._rng.random() * self.members < JOINING_CLIENTS
 
     def server_came(self, now: float) -> None:
-        """Shortens the pause after a failure."""
+        """Shortens the current pause, because a new server may be able to respond."""
         self._not_before = min(self._not_before, now + SHORTEST_PAUSE_S + self._spread_s())
 
     def _pause(self, now: float) -> None:

@@ -1,4 +1,12 @@
-"""An admitted node reports at the admission port, and stores what it lacks (docs/design/admission.md#members)."""
+"""Keeps the certificate and the cluster secrets of an admitted node current (docs/design/admission.md#members).
+
+The node sends a *report* to a server's admission port, and stores what the response contains: a client's certificate and gossip keys or,
+for a server, all cluster secrets (the field ``heritage``). The *epoch* is the generation number of the secrets. A report also confirms the
+epoch that the node holds, which lets a rotation proceed; a *quiet* report only fetches.
+
+An *authority* is a CA, and *issuers* are admission ports. A process is *apart* if it has its own data directory, separate from that of its
+node's gossip process. A *trouble* is a persistent problem that ``rostra status`` shows.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +53,7 @@ log = logging.getLogger("rostra.agent")
 Result = TypeVar("Result")
 
 MAX_SERVERS: Final = 7
-"""In ``node.json``."""
+"""How many server addresses ``node.json`` stores."""
 REFUSED: Final = "no_member"
 NEW_CLUSTER: Final = "new_cluster"
 UNKNOWN_FILE: Final = (
@@ -54,8 +62,11 @@ UNKNOWN_FILE: Final = (
 
 
 class Reporter:
-    """It has no timer: the owner calls ``step``. ``load`` loads the files of the node into this process. ``open_log`` is for a server
-    whose log is not in its data directory."""
+    """Sends a node's reports, and writes the results to its files. It has no timer; the owner calls ``step`` repeatedly.
+
+    ``own`` holds the node's certificates, and ``load`` loads its files into this process. ``open_log`` connects to the log of a server on
+    etcd. ``siblings`` describes the node's other processes.
+    """
 
     def __init__(
         self,
@@ -76,45 +87,45 @@ class Reporter:
         self._view = view
         self._load = load
         self._open_log = open_log
-        """None after the first response: a server that is removed while it runs must not return by itself."""
+        """Set to None after the first response, because a server that is removed while it runs must not readmit itself from the log."""
         self._environment = environment
         self._siblings = siblings or Siblings()
         self._is_apart = settings.admission.is_apart
         self._address = (settings.addresses.advertise if self._is_apart else "") or identity.address
         self._is_unconfirmed = False
-        """The last report was quiet, because another process of this node lacked the epoch."""
+        """Whether the last report was quiet, because another process of this node did not have the epoch yet."""
         self._keys = NodeKeys(settings, environment.date)
         self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
         self._times = ReportTimes(random.Random())
         credentials = self._credentials()
         self._epoch = credentials.epoch
-        """The epoch of the secrets that all files have."""
+        """The epoch of the secrets that have been written to all files."""
         self._member_of = credentials.member_of
         self._must_join = False
-        """The gossip keys or the servers have changed, so gossip may not find the servers soon."""
+        """Whether to join the servers explicitly. After their addresses or the gossip keys change, gossip may not find them soon."""
         self._is_searching = False
-        """This client sees no server, and its last report has found none of its cluster."""
+        """Whether this client sees no server, and its last report reached no server of its cluster."""
         self._has_checked = False
-        """This server has compared its certificate with its secrets and its address."""
+        """Whether this server has compared its certificate with its secrets and its address."""
         self._noted_servers: dict[str, MemberStatus] = {}
-        """The other servers, by gossip address, when they were last written to ``node.json``."""
+        """The status of the other servers, by gossip address, when they were last written to ``node.json``."""
         self._noted_issuers: dict[str, str] = {}
-        """Their admission ports."""
+        """The admission ports of those servers, by gossip address."""
         self._refused_since: float | None = None
         """The time of the first refusal since the last response."""
         self._unknown_authority = settings.admission.unknown_authority
-        """The CA of the invitation or of ``cluster.json``, until a report has shown whether it is of this cluster."""
+        """The CA fingerprint in the invitation or ``cluster.json``, until a report shows whether it belongs to this cluster."""
         self._quiet_until = _now() + FIRST_START_S
         self._report_failures = Failures("this node cannot fetch its certificate and the secrets of the cluster")
         self._file_failures = Failures(NOT_RENEWED)
 
     @property
     def epoch(self) -> int:
-        """That of the secrets which this process has stored and loaded."""
+        """The epoch of the secrets that this process has stored and loaded."""
         return self._epoch
 
     async def step(self) -> bool:
-        """Does what is due. Returns whether a report is wanted, now or soon."""
+        """Maintains the files, and sends a report if one is due. Returns whether a report is needed now or soon."""
         await self.keep_files()
         view, times = self._view, self._times
         times.members = len(view.members) if self._gives_way() else 0
@@ -126,7 +137,7 @@ class Reporter:
         return self._has_need() or self._has_news() or times.is_owed or self._is_unconfirmed
 
     async def keep_files(self) -> None:
-        """Does what needs no other server: a server signs its own certificate, and every node notes where the servers are."""
+        """Does the upkeep that needs no other server: a server renews its own certificate, and every node saves the servers' addresses."""
         try:
             if self._identity.server:
                 await self._certify_itself()
@@ -138,18 +149,18 @@ class Reporter:
             self._file_failures.end()
 
     async def report(self) -> None:
-        """Reports now, and again to confirm each new epoch. A failure is logged if it lasts."""
+        """Sends a report now, and another one to confirm each new epoch. Failures are logged if they persist."""
         while await self._attempt():
             pass
 
     def _gives_way(self) -> bool:
-        """Whether this node spreads its reports by the size of the cluster."""
+        """Whether this node delays its reports by a random time that grows with the size of the cluster."""
         return not self._identity.server
 
     def _has_need(self) -> bool:
         if self._is_apart and self._siblings.lack_gossip:
             return True
-        if self._identity.server:  # it may be the only one
+        if self._identity.server:  # it may be the only server, so seeing no others is not enough
             return not self._sees_others() and self._view.failed > 0
         return not self._sees_others() or self._is_certificate_due()
 
@@ -157,7 +168,7 @@ class Reporter:
         return any(epoch_of(each) > self._epoch for each in self._view.living) or self._sees_new_cluster()
 
     def _sees_new_cluster(self) -> bool:
-        """Whether the servers in sight are of another cluster than the one that has last answered."""
+        """Whether the live servers in gossip belong to another cluster than the one that last responded to a report."""
         clusters = {tag for each in self._view.living if (tag := each.tags.get(CLUSTER_TAG))}
         return bool(self._member_of and clusters) and self._member_of not in clusters
 
@@ -174,7 +185,8 @@ class Reporter:
                 note_renewal(self._own, self._environment.date())
 
     async def _note_servers(self) -> None:
-        """Notes where the other servers are, for the next start. If gossip shows none, it may not have found them yet."""
+        """Saves the other servers' addresses for the next start. If gossip shows none, it may not have found them yet, so the old ones
+        stay."""
         servers = self._view.servers.values()
         others = {host_port(each.address, each.port): each.status for each in servers if each.name != self._identity.name}
         ports = {host_port(each.address, each.port): issuer.address for each in servers if (issuer := issuer_of(each))}
@@ -190,7 +202,10 @@ class Reporter:
         self._noted_issuers = ports
 
     async def _keeping_files(self, work: Coroutine[Any, Any, Result]) -> Result:
-        """Awaits ``work``, which writes no file. It can wait for other machines longer than a server's certificate is valid."""
+        """Awaits ``work``, and calls ``keep_files`` meanwhile. ``work`` must not write files.
+
+        ``work`` may wait for other machines for longer than a server's certificate remains valid.
+        """
         task = asyncio.create_task(work, name="renewal: report")
         try:
             while not (await asyncio.wait([task], timeout=LOOK_S))[0]:
@@ -201,7 +216,7 @@ class Reporter:
             await asyncio.gather(task, return_exceptions=True)
 
     async def _attempt(self) -> bool:
-        """Returns whether there is a new epoch to confirm."""
+        """Sends one report, and stores the response. Returns whether there is a new epoch to confirm."""
         before = self._epoch
         self._is_unconfirmed = not self._is_apart and self._siblings.are_behind(before)
         try:
@@ -230,8 +245,11 @@ class Reporter:
         return self._epoch != before
 
     async def _take_from_log(self) -> None:
-        """A server without a record gets no secrets at the admission port. With old secrets it cannot store one either, because it
-        must meet the other servers first."""
+        """Reads newer secrets directly from the log in etcd, as a last resort for a server that is refused.
+
+        A server without a member record gets no secrets at the admission port. With outdated secrets it cannot store its record either,
+        because it must first connect to the other servers.
+        """
 
         async def read(open_log: OpenLog) -> ClusterSecrets | None:
             async with open_log(self._identity.datacenter) as reader:
@@ -247,7 +265,8 @@ class Reporter:
             log.warning("the secrets cannot be taken from the log", extra={"reason": error})
 
     def _is_refused_for_long(self) -> bool:
-        """A new server is refused until it has stored its record."""
+        """Whether refusals have outlasted the grace period. Brief refusals are normal: a new server is refused until its record is
+        stored."""
         return self._refused_since is not None and _now() - self._refused_since > PATIENCE_S
 
     async def _failed(self, error: Exception) -> None:
@@ -308,7 +327,7 @@ class Reporter:
         return ""
 
     async def _ask_any(self, *, is_heartbeat: bool = False) -> AdmissionResponse:
-        """Asks one server after the other. A heartbeat also skips the servers that do not record it."""
+        """Sends the report to the known admission ports until one responds. A heartbeat also skips servers that do not record it."""
         identity, credentials = self._identity, await on_disk(self._credentials)
         key = await on_disk(self._keys.public_key)
         quiet = is_heartbeat or self._is_apart or self._is_unconfirmed
@@ -336,7 +355,8 @@ class Reporter:
         raise NoAnswer(reasons)
 
     async def _addresses(self, credentials: NodeCredentials) -> AsyncIterator[Sequence[str]]:
-        """Groups of admission ports, the best first. The servers in sight of a node that is cut off cannot help, so they come last."""
+        """Yields groups of admission ports, the best first. On a partitioned node, the servers that gossip shows cannot help, so come
+        last."""
         if self._sees_others() and not self._times.may_be_cut_off:
             yield [each.address for each in self._view.issuers]
         yield credentials.issuers or [f"{each.rpartition(':')[0]}:{self._settings.ports.admission}" for each in credentials.servers]
@@ -345,8 +365,10 @@ class Reporter:
         yield [each.address for each in self._view.issuers]
 
     async def _store(self, response: AdmissionResponse) -> None:
-        """Stores what the response has, and its epoch last. A server without secrets in its log answers with the epoch 0, and then only
-        a client's certificate counts."""
+        """Writes the contents of the response to the node's files, and the epoch last.
+
+        A server whose log has no secrets yet responds with epoch 0. Only a client's certificate and CAs are then stored.
+        """
         before, is_due = self._own.material, self._is_certificate_due()
         if self._identity.server and 0 < response.epoch < self._epoch:
             raise Unavailable("the log has older secrets than this server, until its catalog has stored these again")

@@ -1,4 +1,8 @@
-"""Finds admission ports without gossip, for a node that has no gossip key or an old one, and asks one after the other."""
+"""Finds the admission ports of the servers without gossip, and tries them until one responds.
+
+An admission port is where a server admits nodes and renews their credentials. A node that has no gossip key, or an outdated one, can find
+these ports only through its settings and its invitation.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ Result = TypeVar("Result")
 
 
 class NoAnswer(Unavailable):
-    """No server has answered. ``reasons`` has the error of each that was asked."""
+    """No server has responded. ``reasons`` has the error of each address that was tried."""
 
     def __init__(self, reasons: Sequence[Unavailable]) -> None:
         super().__init__("; ".join(sorted(map(str, reasons))) or "no address of a server was found")
@@ -30,8 +34,11 @@ class NoAnswer(Unavailable):
 
 
 async def first_response(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
-    """Asks each address once, until a server answers or refuses permanently. Raises ``PermissionDenied`` or ``NoAnswer``.
-    Only the referrals of ``addresses`` themselves are followed."""
+    """Calls ``ask`` for one address after another, and returns the first response. Each address is tried once.
+
+    A redirect (``Referred``) is followed only if it comes from one of ``addresses``. Raises ``PermissionDenied`` if a server refuses
+    permanently, and ``NoAnswer`` if none responds.
+    """
     reasons: list[Unavailable] = []
     given = list(addresses)
     waiting = given[::-1]
@@ -51,7 +58,7 @@ async def first_response(addresses: Iterable[str], ask: Callable[[str], Awaitabl
 
 
 async def fastest_response(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
-    """Like ``first_response``, but asks all addresses concurrently, so that silent ones delay no other."""
+    """Like ``first_response``, but tries all addresses concurrently, so that unresponsive ones do not delay the others."""
     attempts = [asyncio.create_task(first_response([each], ask), name="admission: search") for each in dict.fromkeys(addresses)]
     reasons: list[Unavailable] = []
     try:
@@ -68,10 +75,14 @@ async def fastest_response(addresses: Iterable[str], ask: Callable[[str], Awaita
 
 
 async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> list[str]:
-    """The ``known`` admission ports, and then those of the hosts of ``-join`` and ``-retry-join``, each once. Each call resolves the names
-    and runs the look-ups again, and leaves out those that fail. The entries to join name gossip ports, so this node's own
-    ``ports.admission`` is taken instead. The hosts of a replica's ``-servers`` come first: it is admitted at each start, also when the
-    servers that its invitation names are long gone."""
+    """Returns the admission ports to try, without duplicates: the ``known`` ones, then the hosts of ``-join`` and ``-retry-join``.
+
+    Each call resolves the names and runs the discovery lookups again, and skips those that fail. Join addresses name gossip ports, so this
+    node's own ``ports.admission`` is used with their hosts.
+
+    For a replica, the hosts of ``-servers`` come first. A replica is admitted at every start, even if the servers in its invitation are
+    long gone.
+    """
     port = settings.ports.admission
     groups = (settings.roles.servers, known, (*settings.join.start_join, *settings.join.retry_join))
     servers, first, joined = await asyncio.gather(*(_all_of(entries, port) for entries in groups))
@@ -81,7 +92,7 @@ async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> 
 
 
 async def own_ports(settings: Settings) -> list[str]:
-    """The admission port of this server's catalog, if that has another host."""
+    """Returns the admission ports of this server's own catalog, if that runs on another host."""
     listeners = on_tcp(settings.roles.catalog) if settings.admission.node_key else ()
     port = settings.ports.admission
     return [host_port(each.host, port) for each in await _all_of(listeners, port)]

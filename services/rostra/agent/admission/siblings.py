@@ -1,4 +1,8 @@
-"""What a process of a server on several hosts knows of the secrets of the others. Pure."""
+"""Checks whether the other processes of a split server have the current cluster secrets. The module performs no I/O.
+
+A split server runs its roles on several hosts, each with its own copy of the secrets. It may confirm an *epoch* (a generation of the
+secrets) only when all its running processes have it. Otherwise a rotation could lock one of them out.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ _UP = (ProcessState.RUNNING.value, ProcessState.WAITING.value)
 
 
 class Siblings:
-    """``listed`` returns the processes of the node."""
+    """The other processes of this node. ``listed`` returns the node's current process list."""
 
     def __init__(self, listed: Callable[[], Sequence[NodeProcess]] = tuple) -> None:
         self._listed = listed
@@ -25,5 +29,5 @@ class Siblings:
 
     @property
     def lack_gossip(self) -> bool:
-        """Whether the process with gossip does not answer. It may have stopped trusting this one."""
+        """Whether the gossip process is not responding. It may have stopped trusting the certificate of this process."""
         return any("gossip" in each.roles and each.state not in _UP for each in self._listed())

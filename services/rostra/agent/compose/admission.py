@@ -1,4 +1,4 @@
-"""Builds the parts of a server that admits nodes and issues their certificates."""
+"""Builds the admission port of a server, which admits nodes and issues their certificates, and the catalog's settings for it."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ def build_admission_port(process: ProcessContext, catalog: CatalogRole) -> Catal
 
 
 def secrets_settings(settings: Settings) -> SecretsSettings:
-    """For the catalog of an admitted server."""
+    """Returns the settings with which an admitted server's catalog stores and rotates the cluster secrets."""
     return SecretsSettings(with_new_authority, settings.admission.certificate_lifetime_s, NodeKeys(settings).cluster_secrets)
 
 
 def admission_settings(settings: Settings) -> AdmissionSettings:
-    """For the catalog of an admitted server."""
+    """Returns the settings with which an admitted server's catalog admits nodes."""
     keys = NodeKeys(settings)
     credentials = keys.directory.read_credentials()
     assert credentials is not None, "the roles start after the admission"

@@ -111,7 +111,7 @@ def _agentless_settings(settings: Settings) -> AgentlessSettings:
 
 
 def _first_backup(process: ProcessContext) -> FirstBackup | None:
-    """The backup of ``-init-from``, until it is restored."""
+    """Returns the backup of ``-init-from`` if the catalog has yet to restore it, and otherwise None."""
     if not process.settings.admission.is_on or process.settings.roles.observer:
         return None
     from rostra.agent.admission.from_backup import waiting_backup
@@ -121,7 +121,7 @@ def _first_backup(process: ProcessContext) -> FirstBackup | None:
 
 
 def _access_settings(process: ProcessContext) -> AccessSettings | None:
-    """Access control as the catalog enforces it; None if it is off."""
+    """Returns the catalog's ACL settings, or None if ACLs are disabled."""
     acl = process.settings.acl
     if not acl.enabled:
         return None
@@ -140,7 +140,7 @@ def _access_settings(process: ProcessContext) -> AccessSettings | None:
 
 
 def _replica_settings(process: ProcessContext) -> ReplicaSettings | None:
-    """What this datacenter copies from the primary one; None if it is the primary one."""
+    """Returns the settings for replicating ACLs from the primary datacenter, or None if this is the primary datacenter."""
     primary, tokens = process.settings.identity.primary_datacenter, process.tokens
     if primary.lower() in ("", process.identity.datacenter.lower()) or tokens is None:
         return None
@@ -148,7 +148,7 @@ def _replica_settings(process: ProcessContext) -> ReplicaSettings | None:
 
 
 def _audit_settings(audit: Audit) -> AuditSettings | None:
-    """Where the catalog records the writes of clients; None if it does not."""
+    """Returns the settings of the audit log, in which the catalog records client writes, or None if it is disabled."""
     if not audit.enabled:
         return None
     return AuditSettings(Path(audit.path), audit.rotate_bytes, audit.rotate_duration_s, audit.rotate_max_files, audit.mode)

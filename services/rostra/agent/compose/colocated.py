@@ -1,4 +1,4 @@
-"""What the gateway's builder needs of the other services in its process."""
+"""The argument of the gateway's builder: the other services in the same process, which the gateway can call directly."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:  # a process imports only its own services
 
 
 class Colocated(Struct, frozen=True, kw_only=True):
-    """The services in the gateway's process. One that runs elsewhere is None."""
+    """The services in the gateway's process. A field is None if that service runs elsewhere."""
 
     views: Views
     control: Control
@@ -33,5 +33,5 @@ class Colocated(Struct, frozen=True, kw_only=True):
     replica: Replica | None = None
     dns: DnsLookups | None = None
     handlers: Handlers = field(default_factory=Handlers)
-    """The gRPC methods of them all."""
+    """The gRPC methods of all these services."""
     readiness: Readiness = {}

@@ -1,6 +1,7 @@
 """Builds the services of a process, in dependency order.
 
-A service calls another one through a gRPC client, wherever that one runs. The builder of a service that runs elsewhere is skipped.
+Services call each other through gRPC clients, wherever they run, so the builder of a service that runs in another process is simply
+skipped. Each builder returns *parts*: objects that the process starts, runs and stops.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ LATE: Final = {
         *("rostra.xds.client", "rostra.xds.endpoints"),
     ),
 }
-"""The modules that are imported at first use, by service. Those under the empty name belong to every service."""
+"""The modules that are normally imported at first use, by service. Those under the empty name belong to every service."""
 
 
 def compose(process: ProcessContext) -> Composition:
@@ -96,18 +97,18 @@ class Composition(Struct, frozen=True, kw_only=True):
     listeners: Sequence[Listener]
     """The gRPC listeners and the metrics port, in order of start."""
     client_facing: Sequence[Listener]
-    """The parts and listeners that serve clients, or are one."""
+    """The parts and listeners that serve clients or act as one, such as the watches. They stop first."""
     control: Control
     consensus: builders.consensus.Consensus | None
     views: builders.views.Views | None
     gateway: builders.gateway.Gateway | None
     drain: Callable[[], Awaitable[None]] | None
-    """Makes a replica unready, and waits until load balancers have noticed."""
+    """Marks a replica (DNS or gateway without a node) as not ready, and waits until load balancers have noticed."""
     sign_off: Callable[[], Awaitable[None]] | None
     """Removes the record of a replica after a clean stop. Never raises."""
 
 
 def load_early(roles: Sequence[str]) -> None:
-    """Imports the ``LATE`` modules of these services."""
+    """Imports the ``LATE`` modules of these services now, rather than at first use."""
     for module in (module for role in ("", *roles) for module in LATE.get(role, ())):
         import_module(module)

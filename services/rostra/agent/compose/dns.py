@@ -1,4 +1,4 @@
-"""Builds the DNS service. A gateway's process also has one without ports, for DNS over gRPC and HTTPS.
+"""Builds the DNS service. A gateway's process also gets a DNS service without ports, for DNS over gRPC and HTTPS.
 
 Needs:  the views of a catalog; gossip, if available, for ``nearest_first``.
 Ports:  ``ports.dns`` (8600, UDP and TCP) and ``ports.dns_tls``.
@@ -65,7 +65,10 @@ class Dns(Service[DnsRole], frozen=True, kw_only=True):
 
 
 def _preloads(process: ProcessContext) -> bool:
-    """Returns whether this is a server's DNS service that outlives its catalog. A worker follows its parent."""
+    """Whether DNS preloads all names: on a server whose catalog is in another process, so that DNS keeps working without it.
+
+    A worker does the same as its parent.
+    """
     if WORKER_VARIABLE in os.environ:
         return os.environ[WORKER_VARIABLE] == PRELOADING
     wiring = process.wiring
@@ -116,8 +119,8 @@ def _build_workers(process: ProcessContext) -> DnsWorkers:
         workers.configure(json.loads(described(process.reloader.loaded)), process.dns_token())
 
     configure()
-    process.reloader.register(lambda new: new.dns, apply=configure, always=True)  # they also reload the log level and certificates
-    process.wiring.certificates.when_changed.append(configure)  # a renewal is not a reload
+    process.reloader.register(lambda new: new.dns, apply=configure, always=True)  # workers also reload the log level and certificates
+    process.wiring.certificates.when_changed.append(configure)  # a certificate renewal does not cause a reload
     if process.tokens is not None:
         process.tokens.listen(configure)
     return workers

@@ -1,4 +1,4 @@
-"""Builds the consensus role with the log on an etcd cluster. Reads the files for etcd, and takes care of a former Raft log."""
+"""Builds the consensus role for a log stored in etcd. Also reads the etcd credentials, and sets aside a former Raft log."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ log = logging.getLogger("rostra.agent")
 
 GUIDE: Final = "docs/guides/operate/etcd.md"
 FORMER: Final = "consensus.before-etcd"
-"""The name that a former Raft log gets. Under its old name, a later return to Raft would continue with it."""
+"""The new name of a former Raft log. Under its old name, a later switch back to Raft would resume the outdated log."""
 
 
 def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRole, EtcdFiles]:
@@ -72,7 +72,7 @@ def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRo
 
 @asynccontextmanager
 async def open_log(settings: Settings, datacenter: str, *, backup: Saved = NO_BACKUP) -> AsyncIterator[LogReader]:
-    """The log on etcd, for an admitted server that has no lease yet."""
+    """Opens the log in etcd for reading, before the roles of an admitted server start and take a lease."""
     from rostra.agent.admission.from_log import LogReader  # it imports the catalog
 
     restrict_grpc(settings.tls)
@@ -85,7 +85,10 @@ async def open_log(settings: Settings, datacenter: str, *, backup: Saved = NO_BA
 
 
 class EtcdFiles:
-    """The password and the certificates for etcd, and the ``members`` that use them. Raises ``ConfigError`` if a file cannot be used."""
+    """The password and certificates for etcd, and the connections (``members``) that use them.
+
+    Raises ``ConfigError`` if a file cannot be used.
+    """
 
     def __init__(self, etcd: Etcd, rng: random.Random) -> None:
         self._etcd = etcd
@@ -96,7 +99,7 @@ class EtcdFiles:
         self.on_reconnect: Callable[[], None] = lambda: None
 
     def prepare(self) -> Callable[[], Sequence[str]]:
-        """Reads the files again. Returns a function that applies them, and returns the name of the block if they have changed."""
+        """Rereads the files for a reload, and returns a function that applies them. That function returns ``["etcd"]`` if they changed."""
         password, pems, lifetimes = _read_password(self._etcd.password_file), _read_pems(self._etcd), etcd_lifetimes(self._etcd, utc_now())
 
         def take() -> Sequence[str]:
@@ -111,7 +114,7 @@ class EtcdFiles:
 
 
 class ServerOnEtcd(EtcdRole):
-    """The role of a node that may have had a Raft log."""
+    """The consensus role on etcd, which first sets aside the node's former Raft log, if there is one."""
 
     former: FormerLog | None = None
 
@@ -124,15 +127,18 @@ class FormerLog:
     """The Raft log of a node that now keeps its log on etcd."""
 
     def __init__(self, directory: Path, members: Members, prefix: str, *, may_begin: bool) -> None:
-        """``may_begin``: the operator wants a new log on etcd."""
+        """``may_begin`` is true if the operator has asked for a new log in etcd."""
         self._directory = directory
         self._members = members
         self._prefix = prefix
         self._may_begin = may_begin
 
     async def put_aside(self) -> None:
-        """Renames the log, if there is one. Raises ``ConfigError`` if etcd has no log yet and the operator has not asked for a new one: a
-        wrong prefix or a wrong etcd would mean an empty catalog."""
+        """Renames the Raft log's directory, if there is one.
+
+        Raises ``ConfigError`` if etcd has no log yet and the operator has not asked for a new one. A wrong prefix or a wrong etcd cluster
+        would otherwise result in an empty catalog.
+        """
         former = self._directory / "consensus"
         for file in (self._directory / "raft" / FILE, former / FILE):
             if file.exists():
@@ -160,7 +166,10 @@ def _connector(pems: Sequence[bytes]) -> Callable[[str], aio.Channel]:
 
 
 def _read_pems(etcd: Etcd) -> Sequence[bytes]:
-    """Authorities, key and certificate; nothing without TLS. Checks them, since gRPC would only say that no connection is possible."""
+    """Returns the CA certificates, the key and the certificate chain, or an empty tuple without TLS.
+
+    They are validated here, because gRPC would only report that it cannot connect.
+    """
     if not etcd.ca_file:
         return ()
     authorities, key, chain = (_read(name, getattr(etcd, name)) for name in ("ca_file", "key_file", "cert_file"))
@@ -182,7 +191,7 @@ def _read_password(path: str) -> str:
 
 
 def _read(name: str, path: str) -> bytes:
-    """The contents of a file; empty if none is configured."""
+    """Returns the contents of a file, or empty bytes if none is configured."""
     try:
         return Path(path).read_bytes() if path else b""
     except OSError as error:

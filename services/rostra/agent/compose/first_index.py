@@ -1,4 +1,9 @@
-"""The index at which this server would begin a log, with either engine."""
+"""Chooses the index at which this server would start a new log, with Raft or etcd.
+
+Clients compare indexes in blocking queries, so these must not go backwards after a recovery. A log that starts from a backup therefore
+starts above every index that the lost cluster can have reached, and a restore *jumps* there. Otherwise a log starts at the configured
+index, or at 1.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +14,7 @@ from rostra.config.settings import Settings
 
 
 def first_index_of(settings: Settings, backup: Saved = NO_BACKUP) -> int:
-    """``backup`` is for the first start from a backup, whose settings do not have it yet."""
+    """Returns the first index of a new log. ``backup`` is passed at the first start from a backup, when the settings lack it."""
     if settings.dev:
         return settings.first_index or 1
     return first_index(time.time(), configured=settings.first_index, backup=backup if backup.last_index else settings.admission.backup)
@@ -21,5 +26,5 @@ def restores_jump(settings: Settings) -> bool:
 
 
 def first_index_without_jumps(settings: Settings) -> int:
-    """The lowest first index of a cluster with a server of version 0.6, in which a restore cannot jump."""
+    """Returns the lowest first index for a cluster that includes a server of version 0.6, where a restore cannot jump."""
     return index_of_clock(time.time()) if restores_jump(settings) else 1

@@ -96,9 +96,10 @@ class Gateway(Service[GatewayRole], frozen=True, kw_only=True):
 def build_http(
     process: ProcessContext, colocated: Colocated, *, local: aio.Channel | None = None, replica: ReplicaAgent | None = None
 ) -> GatewayRole:
-    """Builds the HTTP API. It uses the current settings, because the one for watches may be built after a reload.
+    """Builds the HTTP API. ``local`` is the channel to AgentService, by default in-process.
 
-    ``local`` is the channel to AgentService, by default within this process."""
+    This uses the current settings, because the private instance for watches may be built after a reload.
+    """
     views, control, catalog = colocated.views, colocated.control, colocated.catalog
     settings, identity, wiring, hub, servers = process.reloader.loaded.settings, process.identity, process.wiring, views.hub, views.servers
     near_reads, near_lists = (catalog.role.small_reads, catalog.role.near_lists) if catalog else (None, None)
@@ -158,7 +159,10 @@ def build_http(
 
 
 def _reach_local(process: ProcessContext, colocated: Colocated, handlers: Handlers) -> tuple[aio.Channel, ReplicaAgent | None]:
-    """Returns the channel to AgentService. A replica implements it itself: that servicer is added to ``handlers``, and returned too."""
+    """Returns the channel to AgentService and, on a replica, the replica's own implementation of that service.
+
+    A replica (a gateway without a node) has no local role, so its implementation is also added to ``handlers``.
+    """
     views, control = colocated.views, colocated.control
     agent = stand_in = None
     if colocated.replica:
@@ -194,7 +198,7 @@ def _build_xds(process: ProcessContext, views: Views, handlers: Handlers) -> Ass
 
 
 def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | None) -> RaftSource:
-    """Returns the nearest source of the leader and the peers."""
+    """Returns the most direct source for the Raft leader and peers: consensus in this process, consensus over gRPC, or gossip."""
     wiring = process.wiring
     if consensus is not None:
         return RaftInProcess(consensus.role.consensus)

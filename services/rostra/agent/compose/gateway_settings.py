@@ -1,4 +1,4 @@
-"""Selects the settings of the gateway's ports from those of the process."""
+"""Builds the settings objects of the gateway's HTTP and gRPC ports from the settings of the process."""
 
 from __future__ import annotations
 

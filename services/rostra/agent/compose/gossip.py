@@ -39,7 +39,7 @@ from rostra.version import VERSION
 
 
 def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) -> Service[GossipRole]:
-    """Builds the service. ``first_tags`` has additional member tags for each pool."""
+    """Builds the service. ``first_tags`` has the additional initial member tags for each pool."""
     settings, identity, join = process.settings, process.identity, process.settings.join
     pools = [replace(each, tags={**each.tags, **first_tags.get(each.pool, {})}) for each in pool_configs(settings, identity, process.path)]
     alone = identity.server and settings.server.voters_expected == 1 and not (join.start_join or join.retry_join)
@@ -74,7 +74,7 @@ def pool_configs(settings: Settings, identity: Identity, data: Path | None) -> l
 
 
 def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
-    """Returns the Serf tags of this member. The role has rostra's own value; all other tags are Consul's."""
+    """Returns the Serf tags of this member. They are the same as Consul's, except that the role tag has rostra's own value."""
     tags = {
         ROLE_TAG: SERVER_ROLE if identity.server else CLIENT_ROLE,
         "dc": identity.datacenter,
@@ -107,13 +107,17 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
 
 
 def awaits_cluster(process: ProcessContext) -> bool:
-    """Whether the server pins its cluster, and starts without a pin."""
+    """Whether this server will pin (remember and enforce) its cluster ID, but has none stored yet."""
     storage = _storage("lan", process.settings, process.path)
     return _pins_cluster(process.settings, process.identity) and not (storage is not None and storage.load_peers().pinned_cluster)
 
 
 def _pins_cluster(settings: Settings, identity: Identity) -> bool:
-    """A dev server forgets its log at each restart, and a cluster on etcd is renamed after a rollback."""
+    """Whether this server pins its cluster ID, as a server that is split across hosts does.
+
+    A dev server does not, because it forgets its log at each restart. Nor does a server on etcd, whose cluster gets a new ID after a
+    rollback.
+    """
     return identity.server and settings.roles.spans_hosts and not (settings.dev or settings.etcd.is_on)
 
 
@@ -166,7 +170,10 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
 
 
 def _first_backup_tag(settings: Settings, identity: Identity) -> dict[str, str]:
-    """Says that no backup is known, until the catalog tells more. Without the tag, ``rostra status`` would pass the backups as off."""
+    """Returns the initial backup tag, which says that no backup is known until the catalog reports one.
+
+    Without the tag, ``rostra status`` would conclude that backups are disabled.
+    """
     if not (identity.server and settings.backups.to):
         return {}
     from rostra.common.backup.schedule import OUTDATED, TAG, BackupReport
@@ -175,18 +182,21 @@ def _first_backup_tag(settings: Settings, identity: Identity) -> dict[str, str]:
 
 
 def _has_secrets_of_log(settings: Settings) -> bool:
-    """Only a verified server tells an epoch, so a holder of the gossip key cannot change this."""
+    """Whether the node has received the cluster secrets from the replicated log, which an epoch (generation number) above 0 shows.
+
+    Only a verified server can send an epoch, so a holder of the gossip key cannot change the result.
+    """
     credentials = AdmissionDirectory(settings.server.data_dir).read_credentials() if settings.admission.is_on else None
     return credentials is not None and credentials.epoch > 0
 
 
 def _timing(profile: Timing, keys: GossipTiming, reconnect_timeout_s: float) -> Timing:
-    """Returns the profile with the settings of ``gossip_lan`` or ``gossip_wan``."""
+    """Returns the timing profile, overridden by the settings in ``gossip_lan`` or ``gossip_wan``."""
     return replace(profile, **asdict(keys), reconnect_timeout_s=reconnect_timeout_s)
 
 
 def _retry(addresses: Sequence[str], interval_s: float, attempts: int, voters: int = 0) -> RetryJoin | None:
-    """``voters`` is the number of servers with which this member would start a cluster."""
+    """Returns the retry settings, or None without addresses. ``voters`` is the number of servers that this member needs to bootstrap."""
     interval_s = interval_s if interval_s > 0 else FIRST_RETRY_S
     return RetryJoin(addresses, interval_s, attempts, may_stay_alone=voters == 1, awaits_others=voters > 1) if addresses else None
 

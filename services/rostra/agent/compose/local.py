@@ -64,7 +64,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         if process.wiring.is_here("gossip")
         else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe(), lambda: hub.is_away),
     )
-    hub.callers.listen(count_change)  # this service filters the list by the token
+    hub.callers.listen(count_change)  # the service list is filtered by token, so changed permissions change it
     count_change()
     if process.tokens is not None:
         process.tokens.listen(role.permissions_changed)
@@ -115,7 +115,7 @@ def _settings(process: ProcessContext, sources: list[Source]) -> LocalSettings:
 
 
 def _build_sources(process: ProcessContext, views: Views, reader: Reader) -> Iterator[Source]:
-    """Yields the enabled sources of further services and checks."""
+    """Yields the enabled sources of additional services and checks: pods, containers and external checks."""
     identity, hub, credentials = process.identity, views.hub, CredentialRules(process.tokens)
 
     def token_or_default(token: str) -> Callable[[], str]:

@@ -1,4 +1,8 @@
-"""Builds what every process has: telemetry, the link to the node's other processes, and checks of the connections between them."""
+"""Builds the parts that every process has: telemetry, its connection to the node's other processes, and checks of these connections.
+
+A node's roles may run in several processes. The gossip process runs the ``Relay``, and every other process connects to it with a ``Link``.
+A *part* is anything that the process starts, runs and stops.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ if TYPE_CHECKING:
 
 
 def build(process: ProcessContext, members: GossipClient) -> NodeLink:
-    """Builds the parts that start before the services, and so still report while those stop."""
+    """Builds the parts that start before the services, and thus keep reporting while the services stop."""
     settings, wiring = process.settings, process.wiring
     address = process.directory.socket(settings.roles.run[0]) if process.directory is not None else ""
     if address and settings.roles.dev_dir:
@@ -60,6 +64,8 @@ def build(process: ProcessContext, members: GossipClient) -> NodeLink:
 
 
 class NodeLink(Component, frozen=True, kw_only=True):
+    """The result of ``build``. ``node`` gives access to all processes of the node."""
+
     node: Node
     first_tags: Mapping[str, Mapping[str, str]]
     """The gossip tags that announce the node's other processes, by pool."""
@@ -149,8 +155,10 @@ def external_log(settings: Settings) -> OpenLog | None:
 def build_checks(
     process: ProcessContext, control: Control, consensus: Consensus | None, views: Views | None, *, knows_node: bool
 ) -> Component:
-    """Builds the parts that check this process's connections to others. They must start before the services. ``knows_node`` is true if
-    the identity has come from gossip."""
+    """Builds the parts that check this process's connections to others. They must start before the services.
+
+    ``knows_node`` is true if the node's identity came from gossip rather than from this process's own settings.
+    """
     settings, wiring, identity, node = process.settings, process.wiring, process.identity, control.node
     given, engine = process.reloader.loaded.given, consensus.role.consensus if consensus else None
     parts: list[Role] = []
@@ -195,7 +203,7 @@ def build_checks(
 
 
 def build_vitals(process: ProcessContext, measures: Mapping[str, Measure]) -> list[Role]:
-    """Builds the parts that report lasting delays."""
+    """Builds the parts that report persistent delays, as measured by ``measures``."""
     settings = process.settings
     if not process.identity.server or settings.dev or settings.etcd.is_on or settings.server.voters_expected == 1:
         return [Vitals(measures)]

@@ -1,4 +1,7 @@
-"""Builds what replaces gossip in a process without a node: GossipService, read from a server."""
+"""Builds the parts of a replica, which is a DNS or gateway process without a node and without gossip.
+
+A replica serves GossipService by reading the members from a server, and reports its own presence to the servers.
+"""
 
 from __future__ import annotations
 
@@ -40,4 +43,4 @@ def build(process: ProcessContext, views: Views, control: Control) -> Replica:
 class Replica(Component, frozen=True, kw_only=True):
     outbox: HeartbeatOutbox
     readiness: Readiness | None = None
-    """Whether load balancers should use this process. None without ``-servers``."""
+    """Decides whether load balancers should use this process. None without ``-servers``."""

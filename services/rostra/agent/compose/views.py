@@ -1,6 +1,6 @@
-"""Builds the views: the copies of the catalog that dns, the gateway and local share within a process.
+"""Builds the views: the in-memory copies of the catalog that dns, the gateway and local share within a process.
 
-They need a catalog: the one in this process, those at ``-catalog``, or the servers that gossip lists.
+Their source is the catalog in this process, the catalogs at ``-catalog``, or the servers that gossip lists.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         hub.callers.set_recovery(tokens.recovery, identity.name)
         tokens.listen(lambda: hub.callers.set_recovery(tokens.recovery, identity.name))
     return Views(
-        # On its own, local needs other datacenters only for watches, which start that part on demand.
+        # A process with only the local role needs other datacenters only for watches, which start that part on demand.
         parts=tuple(filter(None, (discovered, own_first, _HubRunner(hub), datacenters if label != "local" else None))),
         measures={"stale_views": hub.lag, "stale_remote_views": lambda: lag_of_datacenters(datacenters.in_use())},
         hub=hub,
@@ -88,14 +88,14 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
 
 class Views(Component, frozen=True, kw_only=True):
     hub: Hub
-    """Reads and writes in this datacenter."""
+    """Serves reads and writes for this datacenter."""
     datacenters: DatacenterViews
     upstreams: Upstreams
     """The catalogs that the hub can use."""
     own_first: OwnCatalogFirst | None
-    """The same, if this is a separate service of a server."""
+    """The same object as ``upstreams`` if this process belongs to a split server and prefers that server's catalog. Otherwise None."""
     servers: Servers
-    """Sends the requests that no view can answer to the hub's catalog."""
+    """Sends requests that no view can serve to the catalog that the hub is connected to."""
     queries: QueryClient
     judge: CatalogJudge
 
@@ -115,7 +115,10 @@ def _discover_servers(process: ProcessContext, members: GossipClient, is_served:
 
 
 def _with_fallbacks(process: ProcessContext, members: GossipClient) -> OwnCatalogFirst | None:
-    """Returns None unless this process belongs to a server, and has exactly one address for its catalog."""
+    """Returns upstreams that prefer this server's own catalog, and fall back to the other servers.
+
+    Returns None unless this process belongs to a server and has exactly one address for its catalog.
+    """
     wiring, identity = process.wiring, process.identity
     if not (identity.server and len(wiring.addresses("catalog")) == 1 and wiring.reaches("gossip")):
         return None

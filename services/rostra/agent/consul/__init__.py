@@ -1,7 +1,7 @@
-"""The data directory of a Consul agent, in a move (docs/guides/operate/from-consul.md).
+"""Migrates the data directory of a Consul agent to rostra, and back (docs/guides/operate/from-consul.md).
 
-``files``          the format of its services, checks and heartbeats, known from the files that Consul 1.8.7 writes
-``registrations``  reads all of them, and decides which ones rostra can take
-``take_over``      makes rostra's part of the directory at the first start, and refuses starts that would lose data
-``give_back``      the way back: replaces Consul's registrations with rostra's
+``files``          the format of Consul's service, check and heartbeat files, as Consul 1.8.7 writes them
+``registrations``  reads all these files, and decides which ones rostra can import
+``take_over``      creates rostra's subdirectory at the first start, and refuses starts that would lose data
+``give_back``      the rollback: replaces Consul's registrations with rostra's
 """

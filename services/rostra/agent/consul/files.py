@@ -4,7 +4,7 @@
 ``checks/*``        ``{Check, ChkType, Token}``; ``ChkType`` is the definition, and null for maintenance
 ``checks/state/*``  ``{CheckID, Status, Output, Expires}``: the last heartbeat of a TTL check
 
-Unknown fields are ignored. The functions that read raise ``ValueError``, with a text that has no value from the file.
+Unknown fields are ignored. The read functions raise ``ValueError``, whose message never quotes a value from the file.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _THRESHOLDS: Final = {
     "failures_before_warning": "FailuresBeforeWarning",
     "failures_before_critical": "FailuresBeforeCritical",
 }
-"""Like ``H2PingUseTLS``, these are in ``ChkType``, and not in the definition of a snapshot's check."""
+"""Maps rostra's names to Consul's. Like ``H2PingUseTLS``, these fields are in ``ChkType``, but not in a snapshot's check definition."""
 _NEWER: Final = frozenset({"H2PING", "UDP", "OSService", "TCPUseTLS", "TLSServerName", "DisableRedirects", "FailuresBeforeWarning"})
 _CORRUPT: Final = "it is damaged, or has an unknown format"
 
@@ -72,14 +72,14 @@ class _HeartbeatFile(Struct, rename="pascal"):
 
 
 def files_in(directory: Path, part: str) -> list[Path]:
-    """The files in one part of the directory, without those that Consul had not finished writing."""
+    """Returns the files in the subdirectory ``part``, except those that Consul had not finished writing."""
     if not (directory / part).is_dir():
         return []
     return sorted(path for path in (directory / part).iterdir() if path.is_file() and not path.name.endswith("tmp"))
 
 
 def file_name(entry_id: str) -> str:
-    """The name under which Consul stores the service, check or heartbeat, and later removes it."""
+    """Returns the file name under which Consul stores, and later removes, a service, check or heartbeat."""
     return hashlib.md5(entry_id.encode(), usedforsecurity=False).hexdigest()
 
 
@@ -93,7 +93,7 @@ def write_service(service: Service, token: str) -> bytes:
 
 
 def read_check(content: bytes) -> Registered:
-    """The check has the status that it was registered with. If its definition cannot be read, it has none."""
+    """Parses a check file. The check has its initial status, and an empty definition if that cannot be parsed."""
     found = _decoded(content, _CheckFile)
     head = found.check
     status = next((each for each in HealthStatus if each.value == head.status), HealthStatus.CRITICAL)
@@ -111,7 +111,7 @@ def write_check(check: Check, token: str, service_name: str) -> bytes:
 
 
 def newer_fields(check: Check) -> list[str]:
-    """The fields of the definition for which Consul 1.8.7 would ignore the whole check."""
+    """Returns the fields of the check's definition that Consul 1.8.7 does not know. Any of them makes it ignore the whole check."""
     return sorted(_written_definition(check.definition).keys() & _NEWER)
 
 
@@ -125,7 +125,8 @@ def write_heartbeat(state: TtlState) -> bytes:
 
 
 def _written_definition(definition: CheckDefinition) -> dict[str, Any]:
-    """Only the fields that are set: Consul ignores a check with a field that its version does not know."""
+    """Returns the definition as ``ChkType``. Unset fields are omitted, because Consul ignores a check with a field that it does not
+    know."""
     fields = to_consul(definition) | {theirs: getattr(definition, ours) for ours, theirs in _THRESHOLDS.items()}
     written = {name: value for name, value in fields.items() if value and not name.startswith(OWN)}
     return written | {"H2PingUseTLS": not definition.h2ping_plaintext} if definition.h2ping else written
@@ -148,7 +149,7 @@ def _decoded(content: bytes, kind: type[File]) -> File:
 
 
 def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
-    """The JSON has the fields of a snapshot's record."""
+    """Converts decoded JSON to a record, with the converter for Consul snapshots, whose records have the same fields."""
     try:
         return from_consul(kind, msgpack.unpackb(msgpack.packb(written), raw=True))
     except OddField as error:
@@ -158,7 +159,7 @@ def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
 
 
 def living_members(journal: Path) -> dict[str, str]:
-    """The addresses of the members that were last seen alive, by name; none after a leave. The file has one line for each event."""
+    """Returns the addresses of the members last seen alive, by name, from Serf's event journal. After a leave, there are none."""
     addresses: dict[str, str] = {}
     for line in journal.read_text(errors="replace").splitlines() if journal.exists() else ():
         event, _, member = line.partition(": ")

@@ -1,7 +1,7 @@
-"""The way back: replaces the registrations in Consul's files with those that rostra has now, and sets rostra's directory aside.
+"""Rolls a migration from Consul back: writes rostra's current registrations to Consul's files, and renames rostra's directory.
 
-Without this, Consul would start with the services and the maintenance of the day of the move. Every step can be repeated, and the last one
-is the rename, so a run that was interrupted is simply run again.
+Without this, Consul would start with the services and the maintenance state from the day of the migration. Every step is idempotent and the
+rename comes last, so an interrupted run can simply be repeated.
 """
 
 from __future__ import annotations
@@ -28,12 +28,15 @@ from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlState, TtlStates
 
 ORIGINALS: Final = "consul-before"
-"""In rostra's directory: a copy of the files that are replaced. It also says that the way back has begun."""
+"""The subdirectory of rostra's directory with copies of the replaced files. It also marks that the rollback has started."""
 _PARTS: Final = (files.SERVICES, files.CHECKS, files.HEARTBEATS)
 
 
 class GivenBack(NamedTuple):
-    """``newer`` has the fields that Consul 1.8.7 does not know, by check ID."""
+    """The numbers of services and checks written, and the new path of rostra's directory.
+
+    ``newer`` lists, by check ID, the fields that Consul 1.8.7 does not know.
+    """
 
     services: int
     checks: int
@@ -42,7 +45,7 @@ class GivenBack(NamedTuple):
 
 
 def give_back(directory: Path) -> GivenBack:
-    """Raises ``RostraError`` if an agent runs on the directory, or if Consul has newer registrations than rostra."""
+    """Performs the rollback. Raises ``RostraError`` if an agent is using the directory, or if Consul's registrations are newer."""
     own = directory / OWN
     if not is_in_consuls(own) or not (own / RECEIPT).exists():
         raise BadRequest(f"{directory} is no data directory of Consul that rostra has taken over, or it was given back already")
@@ -71,7 +74,7 @@ def give_back(directory: Path) -> GivenBack:
 
 
 def _as_files(records: list[Registered], heartbeats: TtlStates) -> dict[str, bytes]:
-    """The content of each file that Consul needs, by its path in the data directory."""
+    """Returns the content of each file that Consul needs, by its path in the data directory."""
     names = {record.entry.id: record.entry.name for record in records if isinstance(record.entry, Service)}
     wanted = {}
     for record in records:
@@ -102,7 +105,7 @@ def _keep_originals(directory: Path, originals: Path) -> None:
 
 
 def _replace_registrations(directory: Path, wanted: dict[str, bytes], left: list[str]) -> None:
-    """Files that rostra did not take stay."""
+    """Writes the ``wanted`` files, and deletes all other registrations except those that the takeover skipped."""
     for name, content in wanted.items():
         _write(directory, name, content)
     for part in _PARTS:

@@ -1,4 +1,4 @@
-"""The services, checks and heartbeats in the data directory of a Consul agent, and which of them rostra can take."""
+"""Reads the services, checks and TTL heartbeats in a Consul agent's data directory, and decides which of them rostra can import."""
 
 from __future__ import annotations
 
@@ -21,8 +21,10 @@ _NODE = Node("node", "")
 
 
 class Registrations:
-    """``services``, ``checks`` and ``heartbeats`` by ID. ``left`` has the reason for each file that cannot be taken. A service is left with
-    a check that is left, because it would look healthy without it. Raises ``OSError``."""
+    """The importable ``services``, ``checks`` and ``heartbeats``, by ID. The constructor reads the files, and may raise ``OSError``.
+
+    ``left`` gives the reason for each file that is skipped. If a check is skipped, so is its service, which would otherwise look healthy.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.services: dict[str, Registered] = {}
@@ -46,7 +48,7 @@ class Registrations:
                 self.left[path] = str(error)
 
     def _leave_invalid(self, checks: list[tuple[Path, Registered]]) -> set[str]:
-        """Returns the IDs of their services."""
+        """Skips the invalid checks, and returns the IDs of their services."""
         unchecked = set()
         for path, record in checks:
             check = record.entry
@@ -59,7 +61,7 @@ class Registrations:
         return unchecked
 
     def _take_services(self, unchecked: set[str]) -> set[str]:
-        """Returns the IDs of those that are left."""
+        """Imports the valid services that are not in ``unchecked``, and returns the IDs of the skipped ones."""
         gone = set()
         for path, record in self._read(files.SERVICES, files.read_service):
             service = record.entry
@@ -72,7 +74,10 @@ class Registrations:
         return gone
 
     def _take_check(self, path: Path, record: Registered, gone: set[str]) -> None:
-        """Its service may also be in a configuration file. The status of a registration counts as the first heartbeat."""
+        """Imports a check unless its service was skipped. The service need not have a file here, because it may be in the configuration.
+
+        For a TTL check, the status at registration counts as the first heartbeat.
+        """
         check = record.entry
         assert isinstance(check, Check)
         if check.service_id in gone:

@@ -1,7 +1,8 @@
-"""Takes over what a Consul agent has stored: node ID, tokens, gossip keys and peers, services, checks, heartbeats and maintenance.
+"""Imports what a Consul agent has stored: node ID, tokens, gossip keys and peers, services, checks, heartbeats and maintenance.
 
-Consul's files are only read. rostra's directory is built under another name and then renamed, so it exists only when it is complete. After
-a crash the next start begins again; after the rename nothing is taken again, so a service that is deregistered later stays away.
+Consul's files are only read. rostra's own subdirectory is built under a temporary name and then renamed, so it exists only when complete.
+After a crash, the next start repeats the import. After the rename nothing is imported again, so a service that is deregistered later does
+not return.
 """
 
 from __future__ import annotations
@@ -41,16 +42,18 @@ POOLS: Final = {"lan": "local", "wan": "remote"}
 
 
 class Receipt(Struct):
-    """``digests`` has the SHA-256 of each of Consul's files at the takeover, by path in its directory. ``left`` has the paths that were not
-    taken."""
+    """The record of a takeover. ``digests`` has the SHA-256 of each of Consul's files, by relative path. ``left`` lists skipped files."""
 
     digests: dict[str, str] = {}
     left: list[str] = []
 
 
 def take_over(settings: Settings) -> None:
-    """Makes rostra's directory in a data directory of Consul, unless it exists. Any number of processes may call this at once. Raises
-    ``RostraError`` if Consul runs, if it has run since the takeover, or if a server would begin a catalog with lower indexes."""
+    """Creates rostra's subdirectory in a Consul data directory, unless it exists. Several processes may call this concurrently.
+
+    Raises ``RostraError`` if Consul is running, if it has run since the takeover, or if a server would start a catalog with lower indexes
+    than Consul's.
+    """
     own = Path(settings.server.data_dir)
     try:
         with _alone_in(own.parent):
@@ -66,8 +69,11 @@ def take_over(settings: Settings) -> None:
 
 
 def require_stopped(directory: Path) -> None:
-    """Raises ``RostraError`` if Consul runs on the directory. Consul keeps its list of members open for writing, and Linux gives no read
-    lease on such a file (fcntl(2)). Where there are no leases, this is not known."""
+    """Raises ``RostraError`` if Consul is running on the directory.
+
+    Consul keeps its member list open for writing, and Linux grants no read lease on such a file (fcntl(2)). On systems without leases, the
+    check always passes.
+    """
     if not hasattr(fcntl, "F_SETLEASE"):
         return
     try:
@@ -88,7 +94,7 @@ def read_receipt(own: Path) -> Receipt:
 
 @contextlib.contextmanager
 def _alone_in(directory: Path) -> Iterator[None]:
-    """Waits for the other processes of this node. The lock is on the directory itself, so that it gets no further file."""
+    """Excludes the other processes of this node. The lock is on the directory itself, so that no lock file is added to it."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         with contextlib.suppress(OSError):  # a file system without locks, of which `DataDirectory` warns
@@ -99,7 +105,10 @@ def _alone_in(directory: Path) -> Iterator[None]:
 
 
 def _require_first_index(settings: Settings, own: Path) -> None:
-    """A server that only replaced the program would answer from an empty catalog, in which every lock is free."""
+    """Raises ``RostraError`` if a former Consul server would start a new cluster without a configured first index.
+
+    If only the binary was replaced, the server would respond from an empty catalog, in which every lock is free.
+    """
     if "consensus" not in settings.roles.run or not (own.parent / "raft").is_dir() or (own / "consensus").exists():
         return
     if settings.etcd.is_on:
@@ -115,7 +124,7 @@ def _require_first_index(settings: Settings, own: Path) -> None:
 
 
 def require_unchanged(own: Path) -> None:
-    """Files that were removed do not count: that is how a move ends."""
+    """Raises ``RostraError`` if Consul's files have changed since the takeover. Deleted files are fine: that completes a migration."""
     if not _digests(own.parent).items() <= (digests := read_receipt(own).digests).items():
         problem = f"Consul has run on {own.parent} since rostra took it over, so either Consul's or rostra's data is out of date"
         if not digests and (own / RECEIPT).exists() and not (own / RECEIPT).read_bytes().endswith(b"}"):
@@ -162,7 +171,7 @@ def _take_identity(directory: Path, new: Path) -> None:
 
 
 def _take_gossip(directory: Path, new: Path) -> None:
-    """The peers let an agent without ``retry_join`` find its cluster, as Consul would."""
+    """Imports the keyrings and the known peers. With these peers, an agent without ``retry_join`` finds its cluster, as Consul would."""
     make_directory(new)
     for pool, theirs in POOLS.items():
         if (keyring := directory / "serf" / f"{theirs}.keyring").exists():

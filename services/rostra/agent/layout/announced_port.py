@@ -1,4 +1,8 @@
-"""A server reads through its announced port, as another node would (docs/design/processes.md#a-read-through-the-announced-port)."""
+"""Checks that a server is reachable at the address that it announces (docs/design/processes.md#a-read-through-the-announced-port).
+
+The server periodically reads from its own catalog through that address, as another node would. A failure shows a wrong ``-advertise``,
+``-bind`` or ``-catalog``. It matters most when consensus runs on another host than gossip, which announces the address.
+"""
 
 from __future__ import annotations
 
@@ -32,15 +36,18 @@ from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
 READ_S: Final = 6.0
-"""Interval of the reads while they succeed: every third round of housekeeping."""
+"""The interval between reads while they succeed, which is every third round of the housekeeping timer."""
 AGAIN_S: Final = 0.5
 RESPONSE_S: Final = 3.0
 FORWARDING_S: Final = 5.0
-"""A port at the address of gossip may be forwarded to this process. That must work so long after the start."""
+"""How long after startup a port forward from gossip's address to this process may take to work."""
 
 
 class AnnouncedPort(Part):
-    """A part of the process with consensus. It must start before the link: gossip announces the host as soon as it is reported."""
+    """Runs the reads, in the process that has consensus.
+
+    It must start before the ``Link`` to the gossip process, because gossip announces this host as soon as the link reports it.
+    """
 
     name = "announced port"
 
@@ -58,12 +65,12 @@ class AnnouncedPort(Part):
         self._lag: Lag | None = None
         self._has_read = False
         self._is_apart = not _listens_at(self._settings.addresses.bind, self._identity.address)
-        """Whether this process cannot be reached at the address of gossip, unless the port is forwarded."""
+        """Whether this process does not listen at gossip's address, and so is reachable there only through a port forward."""
         has_far_gossip = any(not each.startswith(UNIX) for each in self._settings.roles.gossip)
         self._lacks_advertise = self._is_apart and has_far_gossip and not self._settings.addresses.advertise
 
     def lag(self) -> Lag | None:
-        """Since when reads have failed, for ``rostra.agent.vitals``."""
+        """Returns since when the reads have been failing, or None. ``rostra.agent.vitals`` reports it."""
         return self._lag
 
     async def start(self) -> None:
@@ -93,7 +100,7 @@ class AnnouncedPort(Part):
             await self._channels.popitem()[1].close()
 
     async def _follow_gossip(self) -> None:
-        """Takes the address that the other nodes see. While gossip is down, they keep the last one."""
+        """Updates the address that gossip announces for this server. While gossip is down, the other nodes also keep the last one."""
         with contextlib.suppress(RostraError):
             members, _ = await self._gossip.list_members(timeout_s=RESPONSE_S, name=self._identity.name)
             for member in members:
@@ -101,7 +108,7 @@ class AnnouncedPort(Part):
                     self._announced = server_address(member)
 
     async def _fault(self) -> str:
-        """Reads once. Returns why that has failed, with the flag to check; empty after a success."""
+        """Reads once. Returns an empty string on success, and otherwise the reason for the failure and the flag to check."""
         wiring, address = self._process.wiring, self._announced
         if not self._identity.server:
             return "Gossip announces this node as a client: start it with -server"
@@ -122,7 +129,10 @@ class AnnouncedPort(Part):
         return f"{address}: {error}" if self._channels[address].get_state() is grpc.ChannelConnectivity.READY else ""
 
     async def _do_others_connect(self) -> bool:
-        """Behind NAT, a machine often cannot reach its own outer address. The connections of others then show that the port works."""
+        """Whether a server behind NAT has connections from other machines.
+
+        Such a server often cannot reach its own external address, but these connections show that the port works.
+        """
         bind = self._settings.addresses.bind
         if self._lacks_advertise or _listens_at(bind, self._host):
             return False
@@ -132,21 +142,24 @@ class AnnouncedPort(Part):
             return False
 
     def _is_catalog_expected(self) -> bool:
-        """False while the list of processes says that no catalog runs. That list then names the cause."""
+        """Whether a catalog should be running. False if the node's process list shows none, because that list then explains the failure."""
         catalogs = [each for each in self._node.listed() if "catalog" in each.roles]
         ended = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
         return not catalogs or any(each.has_started and each.state not in ended for each in catalogs)
 
     def _is_moving(self) -> bool:
-        """Whether this process has a host of its own, at which the cluster does not know it yet."""
+        """Whether this process runs on another host than gossip, and the Raft configuration does not have that address yet."""
         if not self._is_apart or self._host == self._identity.address:
             return False
         member = self._engine.view.configuration.by_id.get(self._engine.view.id)
         return member is None or member.address != self._own_address
 
     async def _refuse_older_servers(self) -> None:
-        """An older leader would look for this server at the address of gossip, and lose a voter. A server that has moved already goes on,
-        or one older server that joins gossip would end them all."""
+        """Raises ``RostraError`` if this server is about to move to its own host while the cluster has servers older than 0.6.
+
+        An older leader would contact it at gossip's address, and so lose a voter. A server that has already moved keeps running. Otherwise
+        one older server that joins gossip would stop all such servers.
+        """
         if not self._is_moving():
             return
         try:
@@ -161,7 +174,10 @@ class AnnouncedPort(Part):
             )
 
     def _refuse_address_of_gossip(self, fault: str) -> None:
-        """Ends a server that can never join a cluster. One that has a cluster, or begins one alone, still serves its own node."""
+        """Raises ``RostraError`` if the server can never join a cluster, because it lacks ``-advertise``.
+
+        A server that has a cluster, or bootstraps one alone, keeps running, because it can still serve its own node.
+        """
         needs_others = not self._engine.view.cluster_id and self._settings.server.voters_expected != 1
         is_refused = fault.startswith(f"{self._announced} cannot be reached: Connection refused")
         if self._lacks_advertise and needs_others and is_refused:
@@ -172,8 +188,10 @@ class AnnouncedPort(Part):
 
 
 async def _error_of_read(channel: aio.Channel) -> str:
-    """Asks the catalog for a barrier, as an agent does for a default read. That needs neither a token nor a leader, and no rate limit or
-    audit log counts it."""
+    """Requests a read barrier from the catalog, as an agent does for a default read. Returns the error, or an empty string.
+
+    That call needs neither a token nor a leader, and neither the rate limits nor the audit log count it.
+    """
     try:
         await answer_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
     except RostraError as error:

@@ -1,7 +1,7 @@
-"""The temporary directory of a node that runs as ``rostra ROLE -dev`` processes.
+"""The temporary data directory that the ``rostra ROLE -dev`` processes of one node share.
 
-It holds their sockets, the node ID and the registered services, so that any one process can restart. Its contents last only while at
-least one of the processes runs.
+It holds their sockets, the node ID and the registered services, so that any one process can restart. Its contents are deleted once none of
+the processes is running.
 """
 
 from __future__ import annotations
@@ -24,8 +24,10 @@ log = logging.getLogger("rostra.agent")
 
 
 def open_dev_directory(settings: Settings, cleanup: ExitStack) -> DataDirectory | None:
-    """Joins the directory until ``cleanup`` closes. Returns None for a gossip process that cannot use it: gossip needs no other role,
-    and several can run on one host."""
+    """Opens the shared directory, and holds it until ``cleanup`` closes.
+
+    Returns None for a gossip process that cannot use it. That is no error: gossip needs no other role, and several can run on one host.
+    """
     path = Path(settings.roles.dev_dir)
     try:
         with ExitStack() as attempt:
@@ -84,7 +86,7 @@ def _require_private(path: Path, found: os.stat_result) -> None:
 
 
 def _empty_if_unused(path: Path, descriptor: int) -> bool:
-    """Returns whether it has emptied the directory. The descriptor then holds an exclusive lock."""
+    """Empties the directory if no other process uses it, and returns whether it did. If so, the descriptor holds an exclusive lock."""
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         if not os.path.samestat(os.fstat(descriptor), path.lstat()):

@@ -1,4 +1,8 @@
-"""Keeps a process without gossip tied to its node: stores what gossip says, and follows later changes. ``identity_rules`` decides."""
+"""Keeps a process that does not run gossip tied to its node (docs/design/processes.md#identity-checks).
+
+The node's gossip process is the source of its *facts*: the node's name, ID and cluster. This module stores them in ``ROLE.identity``, so
+that the process can later start without gossip, and restarts the process if they change. ``identity_rules`` makes the decisions.
+"""
 
 from __future__ import annotations
 
@@ -37,14 +41,14 @@ log = logging.getLogger("rostra.agent")
 
 
 class NodeIdentity(Part):
-    """Finds the facts before the roles are built, and then runs as a part that keeps their file up to date."""
+    """Finds the node's facts before the roles are built, and then keeps checking them and updating their file."""
 
     name = "identity"
     _facts: NodeFacts
 
     def __init__(self, loaded: Loaded, wiring: Wiring, directory: Path | None) -> None:
         self.has_changed = False
-        """Gossip has contradicted the facts that the roles were built with, so the process must start again."""
+        """Whether gossip has contradicted the facts that the roles were built with, so that the process must restart."""
         self._file = None if directory is None else directory / f"{loaded.settings.roles.run[0]}.identity"
         self.search = IdentitySearch(loaded, wiring, self._file)
         self._wiring = wiring
@@ -52,17 +56,19 @@ class NodeIdentity(Part):
         self._stored: NodeFacts | None = None
         self._writing = asyncio.Lock()
         self._checked_failures = -1
-        """The link's count of failures when gossip's facts were last final. A new gossip breaks the link."""
+        """The failure count of the stream to gossip when the facts were last confirmed. A restart of gossip raises that count."""
         self._seen_at_s = 0.0
-        """When the confirmed gossip was last heard. It is stored only at a stop or a failure of the link, to save writes."""
+        """When gossip was last heard while the facts were confirmed. To save writes, it is stored only at a stop or when the stream
+        fails."""
 
     async def find(self, configured: Callable[[], Identity]) -> NodeFacts:
-        """As ``IdentitySearch.find``."""
+        """Finds and returns the node's facts with ``IdentitySearch.find``."""
         self._facts = await self.search.find(configured)
         return self._facts
 
     def follow(self, control: Control, tokens: AgentTokens | None, servers: ServersByGossip | None, engine: Engine | None) -> None:
-        """Sets the sources of the facts to store, once they are built. Raises ``RostraError`` if the log is of another cluster."""
+        """Connects the built components whose state is stored with the facts. Raises ``RostraError`` if the Raft log is another
+        cluster's."""
         self._control, self._own = control, control.node.own
         self._own.pinned_cluster = self.cluster
         self._sources = tokens, servers, engine
@@ -76,7 +82,7 @@ class NodeIdentity(Part):
         return self._facts.cluster
 
     async def run(self) -> None:
-        """Returns, which stops the process, if the facts have changed."""
+        """Keeps comparing the facts with gossip's. Returns if they have changed, which stops the process."""
         while True:
             if self._is_in_contact:
                 self._seen_at_s = self._own.gossip_heard_at_s
@@ -150,11 +156,11 @@ class NodeIdentity(Part):
             facts = replace(
                 self._facts,
                 token_slots=() if tokens is None else tuple(sorted(tokens.set_by_api)),
-                # The role local gets no servers: only gossip can tell it that its directory is a copy of that of a living node.
+                # The local role stores no servers, because only gossip can detect that its directory is a copy of a live node's.
                 servers=() if servers is None or self._wiring.is_here("local") else servers.living(),
                 writer_id=self._own.id,
             )
             if self._file is not None and self.search.is_confirmed and facts != self._stored:
-                with contextlib.suppress(OSError):  # a full disk must not end the process
+                with contextlib.suppress(OSError):  # a full disk must not stop the process
                     await on_disk(replace_file, self._file, msgspec.json.encode(facts))
                     self._stored = facts

@@ -1,6 +1,10 @@
-"""The rules by which a process without gossip accepts a node as its own (docs/design/processes.md#identity-checks). Pure.
+"""Decides whether a process without gossip accepts the node that ``-gossip`` leads to (docs/design/processes.md#identity-checks).
 
-Each function takes the settings, the stored facts, gossip's facts and the elapsed time, and returns a decision that ``identity`` performs.
+The functions perform no I/O. They compare the facts that the process has stored with those that the gossip process reports, and return a
+decision that ``identity`` carries out.
+
+A server's gossip process *pins* its cluster: it remembers the cluster ID. A *sole role* (consensus or local) may run only once per node, so
+a second process with it is *refused* until its predecessor stops.
 """
 
 from __future__ import annotations
@@ -16,14 +20,16 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member
 
 WAIT_S: Final = 3.0
-"""Gossip gets this time to start too. The node may have a new address, and the process would then start twice."""
+"""How long to wait for gossip before starting without it. If the node has a new address, an earlier start would need a restart."""
 STALE_NAME_S: Final = 15.0
-"""A name may lead to the wrong process for this long, because hosts that restart together can swap their addresses. A running process
-waits as long before it takes a new node ID, because consensus may give gossip the former one back."""
+"""How long a DNS name may lead to the wrong process, because hosts that restart together can swap addresses.
+
+A running process waits equally long before it adopts a new node ID, because consensus may restore gossip's former ID.
+"""
 FORGOTTEN_S: Final = 30.0
-"""A consensus with an older log that has waited this long for its role is probably a forgotten predecessor. A rollback waits less."""
+"""After waiting this long for its role, a consensus process with an older log is probably a forgotten one rather than a rollback."""
 RESTART_S: Final = 60.0
-"""Such a process leaves the free role alone for this long, so that the process with the current log can restart."""
+"""How long such a process waits before taking a free role, so that the process with the current log can restart."""
 _TOKEN_SLOTS: Final = {
     "dns": ("default", "dns"),
     "gateway": ("default", "agent_recovery"),
@@ -32,31 +38,31 @@ _TOKEN_SLOTS: Final = {
 
 
 class NodeFacts(Struct, frozen=True):
-    """What a process knows of its node."""
+    """The facts that a process knows about its node. They are stored in ``ROLE.identity``."""
 
     identity: Identity
     enforces: bool = False
-    """The process lacks the ``acl`` block, but gossip enforces access control."""
+    """Whether gossip enforces ACLs although this process lacks the ``acl`` block."""
     token_slots: tuple[str, ...] = ()
-    """The slots whose tokens the API has set. Without ``enable_token_persistence``, only gossip has their secrets."""
+    """The types of agent tokens that were set through the API. Without ``enable_token_persistence``, only gossip has their secrets."""
     servers: tuple[Member, ...] = ()
-    """The living servers, for DNS and the gateway of a client."""
+    """The live servers, with which a client's DNS and gateway can start without gossip."""
     has_log: bool = False
-    """Consensus has joined a cluster. An empty server needs gossip, or it might begin a second cluster."""
+    """Whether consensus has joined a cluster. A server without a log must wait for gossip, or it might bootstrap a second cluster."""
     cluster: str = ""
     """The cluster that gossip has pinned, if any."""
     joined_cluster: str = ""
-    """The cluster of a client, which pins none."""
+    """The cluster that a client has joined. Clients do not pin it."""
     seen_at_s: float = 0.0
-    """A Unix time at which gossip still had ``cluster``."""
+    """The last known Unix time at which gossip still reported ``cluster``."""
     writer_id: str = ""
-    """The process that has stored these facts, and so the last that used the directory."""
+    """The ID of the process that stored these facts, which was the last to use the directory."""
     takes_log_id: bool = False
-    """Gossip takes the node ID of the Raft log, as it does since version 0.12."""
+    """Whether gossip adopts the node ID from the Raft log, as it does since version 0.12."""
 
 
 class Address(enum.Enum):
-    """The form of ``-gossip``."""
+    """The kind of address in ``-gossip``."""
 
     SOCKET = enum.auto()
     IP = enum.auto()
@@ -68,22 +74,22 @@ class Setup(Struct, frozen=True, kw_only=True):
 
     gossip: Address
     roles: frozenset[str]
-    """As the node lists them."""
+    """The roles of this process, as they appear in the node's process list."""
     configured: Mapping[str, str] = {}
-    """Those of ``node_name``, ``node_id`` and ``datacenter`` that the user has set."""
+    """The values of ``node_name``, ``node_id`` and ``datacenter``, where the user has set them."""
     has_node_key: bool = False
     has_log_in_memory: bool = False
 
 
 class Survey(Struct, frozen=True):
-    """What a process has found out after gossip named another cluster than its own."""
+    """The evidence that a process collects when gossip reports another cluster than the stored one. ``was_rebuilt`` evaluates it."""
 
     taken_roles: frozenset[str]
-    """The roles that gossip lists, whether their processes run or not. Processes of this one's cluster, as its former run, do not count."""
+    """The roles in gossip's process list, running or not. Processes of the stored cluster, such as this one's last run, do not count."""
     is_source_in_cluster: bool
-    """The service that this process reads from belongs to gossip's cluster too."""
+    """Whether the service that this process reads from also belongs to gossip's cluster."""
     is_newer: bool
-    """Gossip started without a pin, after this process last saw its own cluster."""
+    """Whether gossip started without a pinned cluster after this process last saw its own cluster."""
 
 
 class Relation(enum.Enum):
@@ -91,7 +97,7 @@ class Relation(enum.Enum):
 
     SAME = enum.auto()
     NEW_ID = enum.auto()
-    """It has the same name, so gossip has lost its directory."""
+    """The name is the same but the ID is new, so gossip has lost its data directory."""
     OTHER_CLUSTER = enum.auto()
     """The server was rebuilt, or it is another copy of the deployment."""
     OTHER_NODE = enum.auto()
@@ -107,7 +113,10 @@ class Decision(enum.Enum):
 
 
 def relation(setup: Setup, known: NodeFacts, told: NodeFacts) -> Relation:
-    """A node is the same if it has the same ID, or the same name. With a node key, only the server's own gossip responds."""
+    """Compares the stored node with the reported one. They are the same node if they have the same ID or the same name.
+
+    With a node key, the clusters are not compared, because only the server's own gossip process can respond.
+    """
     was, now = known.identity, told.identity
     if was.id != now.id and (was.name, was.datacenter) != (now.name, now.datacenter):
         return Relation.OTHER_NODE
@@ -117,14 +126,20 @@ def relation(setup: Setup, known: NodeFacts, told: NodeFacts) -> Relation:
 
 
 def with_id_of_log(setup: Setup, known: NodeFacts | None, told: NodeFacts) -> NodeFacts:
-    """Raft knows a server by its ID. So a process with a Raft log keeps that, and gossip takes it from the process's report."""
+    """Returns gossip's facts, but with the stored node ID if this process has a Raft log and gossip has a new ID.
+
+    Raft identifies a server by its ID, so the process keeps it, and gossip adopts it from the process's report.
+    """
     if known is None or not (known.has_log and told.takes_log_id) or relation(setup, known, told) is not Relation.NEW_ID:
         return told
     return replace(told, identity=replace(told.identity, id=setup.configured.get("node_id", known.identity.id)))
 
 
 def at_start(setup: Setup, last: NodeFacts | None, told: NodeFacts, wrong_for_s: float, survey: Survey | None = None) -> Decision:
-    """``last`` has the facts of the previous run. ``wrong_for_s`` is the time since gossip first described an unexpected node."""
+    """Returns the decision for a starting process.
+
+    ``last`` has the facts of the previous run. ``wrong_for_s`` is the time since gossip first reported an unexpected node.
+    """
     found = relation(setup, last or told, told)
     is_contradicted = bool(contradicted_key(setup, with_id_of_log(setup, last, told).identity))
     if (is_contradicted or found is not Relation.SAME) and setup.gossip is Address.NAME and wrong_for_s < STALE_NAME_S:
@@ -144,8 +159,11 @@ def while_running(
     is_confirmed: bool,
     log_id: str = "",
 ) -> Decision:
-    """``known`` has the facts that the roles were built with. Once gossip has confirmed them, the process follows only its own node.
-    ``log_id`` is the node ID of the Raft log, as gossip lists it."""
+    """Returns the decision for a running process. ``known`` has the facts that its roles were built with.
+
+    Once gossip has confirmed these facts, the process restarts only for a change of its own node. ``log_id`` is the node ID of the Raft
+    log, according to gossip's process list.
+    """
     if (told.identity, told.enforces) == (known.identity, known.enforces) and not clusters_differ(told.cluster, known.cluster):
         return Decision.ACCEPT
     if not is_confirmed:
@@ -164,7 +182,11 @@ def while_running(
 
 
 def may_start_without_gossip(waited_s: float, wrong_for_s: float | None, *, was_refused: bool) -> bool:
-    """``wrong_for_s`` is None if the name has never led to an unexpected node. ``was_refused``: another process had the sole role."""
+    """Whether the process has waited long enough for gossip, and has no reason to distrust its stored facts.
+
+    ``wrong_for_s`` is None if the name in ``-gossip`` has never led to an unexpected node. ``was_refused`` is true if another process had
+    this one's sole role.
+    """
     is_in_doubt = wrong_for_s is not None and wrong_for_s < 2 * STALE_NAME_S
     return waited_s >= WAIT_S and not is_in_doubt and not was_refused
 
@@ -176,40 +198,48 @@ def lacks_token(setup: Setup, last: NodeFacts | None, stored_slots: Collection[s
 
 
 def may_have_predecessor(last: NodeFacts | None, told: NodeFacts, *, was_refused: bool, has_missed_gossip: bool) -> bool:
-    """Whether another process may run this one's sole role, although it has not yet reached a gossip that has just started."""
+    """Whether another process may still run this one's sole role, without having reconnected to a gossip process that just started."""
     is_new_in_old_cluster = last is None and bool(told.cluster)
     return was_refused or (has_missed_gossip and is_new_in_old_cluster)
 
 
 def has_older_log(last: NodeFacts | None, running_ids: Collection[str]) -> bool:
-    """Whether a refused process has a Raft log that is no copy from one that runs, and so may lack acknowledged writes. Version 0.10
-    stored no writer."""
+    """Whether a refused process has a Raft log that was not copied from a running process, and so may lack acknowledged writes.
+
+    Version 0.10 stored no ``writer_id``, so its logs never count as older.
+    """
     return last is not None and last.has_log and last.writer_id not in ("", *running_ids)
 
 
 def may_take_free_role(refused_for_s: float, free_for_s: float, *, has_older_log: bool) -> bool:
-    """``refused_for_s`` is how long another process had the sole role, and ``free_for_s`` how long none has had it since."""
+    """Whether the process may take its sole role, now that it is free.
+
+    ``refused_for_s`` is how long another process had the role, and ``free_for_s`` how long it has been free since.
+    """
     may_be_forgotten = has_older_log and refused_for_s >= FORGOTTEN_S
     return not may_be_forgotten or free_for_s >= RESTART_S
 
 
 def awaits_cluster(setup: Setup, known: NodeFacts, told: NodeFacts) -> bool:
-    """Whether gossip must be queried again, because it has not named the cluster that this process must store."""
+    """Whether gossip must be queried again, because it has not yet reported the cluster that this process must store."""
     named = told.cluster if known.identity.server else told.joined_cluster
     return not named and (setup.gossip is not Address.SOCKET or bool(known.cluster))
 
 
 def was_rebuilt(setup: Setup, survey: Survey | None) -> bool:
-    """Tells a rebuilt server from another copy of the deployment, and from a node that this directory is foreign to. Those were already
-    running beside this process's cluster, or have their own processes with its roles."""
+    """Whether gossip reports another cluster because the server was rebuilt, so that this process should follow it.
+
+    The alternatives are another copy of the deployment, and a node that this directory does not belong to. These were already running
+    alongside the stored cluster, or have their own processes for these roles.
+    """
     if survey is None or not setup.roles.isdisjoint({"consensus", "catalog"}):
         return False
-    roles = setup.roles - {"local"} or setup.roles  # gossip never forgets local
+    roles = setup.roles - {"local"} or setup.roles  # gossip never drops the local role from its list
     return survey.is_newer and survey.is_source_in_cluster and survey.taken_roles.isdisjoint(roles)
 
 
 def contradicted_key(setup: Setup, identity: Identity) -> str:
-    """Returns the first setting that names another node, or an empty string."""
+    """Returns the first setting that contradicts ``identity``, or an empty string."""
     actual = values_by_key(identity)
     return next((key for key, value in setup.configured.items() if value.lower() != actual[key].lower()), "")
 
@@ -223,7 +253,10 @@ def clusters_differ(one: str, other: str) -> bool:
 
 
 def _is_bound_to_node(setup: Setup, last: NodeFacts, told: NodeFacts) -> bool:
-    """A client's gossip may have no lasting directory or name, so its registrations follow it within its cluster."""
+    """Whether the process has data that belongs to its former node, and so must not switch to another node.
+
+    A client's gossip process may have no persistent directory or name, so a client's registrations may follow it within the cluster.
+    """
     has_data = not setup.roles.isdisjoint({"consensus", "local"}) and setup.gossip is not Address.SOCKET
     may_follow = not (last.identity.server or told.identity.server or clusters_differ(last.joined_cluster, told.joined_cluster))
     return has_data and not may_follow

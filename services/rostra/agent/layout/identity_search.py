@@ -1,4 +1,9 @@
-"""How a starting process without gossip finds its node (docs/design/processes.md#a-start-without-gossip). ``identity_rules`` decides."""
+"""Finds the node that a starting process belongs to, if gossip runs elsewhere (docs/design/processes.md#a-start-without-gossip).
+
+The process queries the gossip process for the node's *facts* (name, ID and cluster), and compares them with those stored by its last run.
+If gossip is down, it may start with the stored facts. If it runs a *sole role* (consensus or local, which a node may have only once), it
+also waits for its predecessor to stop. ``identity_rules`` makes the decisions.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +52,7 @@ TO_ACCEPT_LOG: Final = f"To return to the cluster of this directory, {FORGET_CLU
 
 
 class StaleName(Unavailable):
-    """Gossip has responded, but its name may still lead to another node's."""
+    """A gossip process has responded, but the DNS name in ``-gossip`` may still resolve to that of another node."""
 
 
 class Stopwatch:
@@ -57,7 +62,7 @@ class Stopwatch:
         self._since: float | None = None
 
     def start(self) -> None:
-        """Does nothing if it is running."""
+        """Starts the stopwatch, unless it is already running."""
         if self._since is None:
             self._since = asyncio.get_running_loop().time()
 
@@ -66,7 +71,7 @@ class Stopwatch:
 
     @property
     def elapsed_s(self) -> float | None:
-        """None if it is not running."""
+        """The time since the start, or None if the stopwatch is not running."""
         return None if self._since is None else asyncio.get_running_loop().time() - self._since
 
 
@@ -77,11 +82,11 @@ class IdentitySearch:
         self.setup = setup_of(loaded)
         self.gossip = GossipClient(wiring.unaddressed("gossip"))
         self.wrong = Stopwatch()
-        """Runs since ``-gossip`` first led to an unexpected node."""
+        """Runs from the time that ``-gossip`` first led to an unexpected node."""
         self.is_confirmed = False
-        """Gossip has confirmed the facts that the roles are built with."""
+        """Whether gossip has confirmed the facts that the roles are built with."""
         self.is_provisional = False
-        """The facts come from the settings alone, so the other roles of the node do not share them."""
+        """Whether the facts come from the settings alone, so that the node's other roles do not share them."""
         self._loaded = loaded
         self._settings = loaded.settings
         self._wiring = wiring
@@ -89,16 +94,18 @@ class IdentitySearch:
         self._last: NodeFacts | None = None
         """The facts of the previous run, if they are known."""
         self._refused = Stopwatch()
-        """Runs since another process first had the sole role."""
+        """Runs from the time that another process was first found to have the sole role."""
         self._free = Stopwatch()
-        """Runs while no other process has it."""
+        """Runs while no other process has the sole role."""
         self._has_older_log = False
-        """As ``has_older_log`` at the first refusal."""
+        """The result of ``has_older_log`` at the first refusal."""
         self._has_missed_gossip = False
 
     async def find(self, configured: Callable[[], Identity]) -> NodeFacts:
-        """``configured`` returns the identity by the settings alone. Raises ``RostraError`` if the settings or the data directory belong
-        to another node than gossip does."""
+        """Waits for the node's facts, and returns them. ``configured`` returns the identity according to the settings alone.
+
+        Raises ``RostraError`` if the settings or the data directory belong to another node than the gossip process.
+        """
         clock = asyncio.get_running_loop().time
         began, warned_at = clock(), -math.inf
         self._last = None if self._file is None else await on_disk(stored_facts, self._file, self._settings)
@@ -140,7 +147,7 @@ class IdentitySearch:
         return told
 
     async def facts_of_gossip(self) -> NodeFacts:
-        """Raises ``RostraError`` if gossip does not respond."""
+        """Returns the facts that gossip reports. Raises ``RostraError`` if gossip does not respond."""
         try:
             status = await self.gossip.get_status(RESPONSE_S, without_pools=True)
         except Unsupported:  # the name leads to another role
@@ -162,7 +169,8 @@ class IdentitySearch:
         return replace(told, enforces=await self._does_only_gossip_enforce(told.identity)), decision
 
     async def survey(self, known: NodeFacts, told: NodeFacts) -> Survey | None:
-        """Returns None unless gossip has this node in another cluster, and lists its processes."""
+        """Collects evidence on whether the server was rebuilt. Returns None unless gossip reports another cluster, and lists its
+        processes."""
         if rules.relation(self.setup, known, told) is not Relation.OTHER_CLUSTER or (listed := await self._list_processes()) is None:
             return None
         unseen_for_s = time.time() - known.seen_at_s
@@ -173,7 +181,7 @@ class IdentitySearch:
         )
 
     async def _list_processes(self) -> GetListResponse | None:
-        """Returns None if gossip is older than 0.11, or does not take this process for one of its node."""
+        """Returns gossip's process list, or None if gossip is older than 0.11 or does not accept this process as part of its node."""
         stub = ProcessServiceStub(self._wiring.unaddressed("gossip"))
         try:
             listed: GetListResponse = await answer_of(stub.GetList(GetListRequest(), timeout=RESPONSE_S))
@@ -245,7 +253,7 @@ class IdentitySearch:
                 return None
             if (last.has_log or "consensus" not in roles) and not rules.contradicted_key(self.setup, last.identity):
                 return last
-        # DNS and the gateway write nothing in the node's name, so any identity serves. Without a token, DNS would deny every service.
+        # DNS and the gateway write nothing in the node's name, so any identity will do. Without a token, DNS would deny every service.
         has_token = not acl.enabled or acl.tokens.default or (acl.tokens.dns and roles == ("dns",))
         if WITHOUT_LISTENER.issuperset(roles) and "upstreams.catalog" in self._loaded.given and has_token:
             with contextlib.suppress(RostraError):

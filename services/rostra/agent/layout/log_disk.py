@@ -1,4 +1,4 @@
-"""Measures the disk of the log for ``rostra status``, which otherwise sees only that of the role local."""
+"""Measures the free space on the Raft log's disk for ``rostra status``, which otherwise sees only the disk of the local role."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rostra.v1.processes_pb2 import ProcessDisk
 
 
 class LogDisk(Part):
-    """Keeps the disk in the description of this process up to date."""
+    """Periodically updates the disk usage in this process's entry in the node's process list."""
 
     name = "log disk"
 

@@ -1,4 +1,4 @@
-"""Names the flag that a process lacks to reach the others of its node (docs/design/processes.md#a-missing-flag)."""
+"""Detects that this process cannot reach another role of its node, and names the flag to set (docs/design/processes.md#a-missing-flag)."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ WARN_S: Final = 30.0
 
 
 class MissingFlags(Part):
-    """Looks for each role that this process calls, until it has answered once."""
+    """Probes each role that this process calls until it has responded once, and logs advice meanwhile."""
 
     name = "missing flags"
 
@@ -51,7 +51,7 @@ class MissingFlags(Part):
         if not process.identity.server:
             called.discard("consensus")
         self._sought = {role: "" for role in sorted(called) if process.wiring.addresses(role)}
-        """The roles that have not answered yet, each with the last error."""
+        """The roles that have not responded yet, each with the last error."""
 
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
@@ -72,7 +72,7 @@ class MissingFlags(Part):
         await asyncio.Event().wait()  # a part that returns stops the process
 
     def _expected(self) -> list[str]:
-        """Returns the sought roles, except a local role that is not deployed."""
+        """Returns the roles that have not responded yet, except a local role that is not deployed."""
         has_local = not self._process.settings.roles.may_lack_local or any("local" in each.roles for each in self._node.listed())
         return [role for role in self._sought if role != "local" or has_local]
 
@@ -89,7 +89,7 @@ class MissingFlags(Part):
         else:
             del self._sought[role]
             return
-        if role == "catalog" and self._hub is not None and self._hub.is_wired:  # at another of its addresses
+        if role == "catalog" and self._hub is not None and self._hub.is_wired:  # reached at another of its addresses
             del self._sought[role]
         elif f"upstreams.{role}" not in process.reloader.loaded.given and process.path is not None:
             processes = self._node.listed()
@@ -98,8 +98,11 @@ class MissingFlags(Part):
                 raise RostraError(f"-{role} is missing: {role} runs on {other.host} with another data directory. {_advice(role, other)}")
 
     def _cannot_work(self, role: str, processes: Sequence[NodeProcess]) -> bool:
-        """Only a catalog without consensus is of no use at all. Other processes work in part, and programs for version 0.5 may rely on
-        that. So they end only on a server whose consensus has its own host, which that version does not have."""
+        """Whether this process must exit because it cannot reach ``role``.
+
+        Only a catalog without consensus is entirely useless. Other processes work in part, and deployments of version 0.5 may rely on that.
+        They therefore exit only on a server whose consensus has its own host, which that version did not support.
+        """
         run = self._process.settings.roles.run
         if role == "consensus":
             return "catalog" in run
@@ -143,7 +146,8 @@ def _running(processes: Sequence[NodeProcess]) -> Mapping[str, NodeProcess]:
 
 
 def _has_run_in(directory: Path, role: str) -> bool:
-    """A process locks its role before it reports, and leaves the file behind."""
+    """Whether the role has ever run in this directory. A process creates its lock file before it reports to gossip, and never deletes
+    it."""
     return (directory / f"{role}.lock").exists() or (directory / f"{role}.sock").is_symlink()
 
 

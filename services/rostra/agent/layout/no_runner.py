@@ -1,4 +1,4 @@
-"""Warns that ``external_checks`` has no effect without the role local (docs/reference/processes.md#a-node-without-local)."""
+"""Warns that ``external_checks`` has no effect on a node without the local role (docs/reference/processes.md#a-node-without-local)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ class NoRunner(Part):
         await asyncio.Event().wait()  # a part that returns stops the process
 
     async def _has_local(self) -> bool:
-        """Waits until gossip lists the processes. A local role that is down counts, because ``rostra status`` reports it."""
+        """Whether the node has a local role, once gossip lists the processes. One that is down counts, because ``rostra status`` reports
+        it."""
         while not any("gossip" in each.roles and each.state != ProcessState.UNKNOWN.value for each in self._listed()):
             await next_round()
         await asyncio.sleep(PATIENCE_S)  # the processes of a node start in any order

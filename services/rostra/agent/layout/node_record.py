@@ -30,11 +30,11 @@ from rostra.v1.catalog_pb2 import Check, ListNodeServicesRequest, ListNodeServic
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 SYNC_S: Final = 60.0
-"""A restore or an operator can remove the record. The leader of an open cluster repairs that at the same interval."""
+"""How often the record is checked, because a restore or an operator can remove it. An open cluster's leader uses the same interval."""
 
 
 class NodeRecord(Part):
-    """Runs in the gossip process, which every node has."""
+    """Keeps the node's catalog record up to date. It runs in the gossip process, which every node has."""
 
     name = "node record"
 
@@ -47,7 +47,7 @@ class NodeRecord(Part):
         process.reloader.register(process.node_record, apply=lambda _: self._reloaded.set())
 
     def lag(self) -> Lag | None:
-        """Returns since when the registration has failed."""
+        """Returns since when the registration has been failing, or None."""
         return self._lag
 
     async def run(self) -> None:
@@ -81,9 +81,11 @@ class NodeRecord(Part):
 
 
 async def has_services(process: ProcessContext, *, needs_proof: bool = False) -> bool:
-    """Whether the catalog has services or checks of this node besides the built-in ones. It is true if the agent token cannot tell.
+    """Whether the catalog has services or checks of this node besides the built-in ones. True if the agent token cannot read them all.
 
-    With ``needs_proof``, only a visible check that an agent has run counts, because a node without local may have any other entry."""
+    With ``needs_proof``, only a visible check that an agent has run counts. Any other entry can also exist on a node without the local
+    role.
+    """
 
     def read_page(after: str) -> Awaitable[ListNodeServicesResponse]:
         request = ListNodeServicesRequest(node=process.identity.name, paged=True, after=after, without_check_outputs=True)
@@ -100,7 +102,7 @@ async def has_services(process: ProcessContext, *, needs_proof: bool = False) ->
 
 
 def _is_run_by_agent(check: Check) -> bool:
-    """An agent sends the type of a check to the catalog, but not its definition."""
+    """Whether an agent runs this check. An agent sends a check's type to the catalog, but not its definition."""
     return bool(check.type) and not check.HasField("definition")
 
 

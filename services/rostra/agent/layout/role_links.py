@@ -1,6 +1,6 @@
-"""Checks the connections from this process to other roles of its server (docs/design/fitness.md).
+"""Checks that this process can call the other roles of its server, if they run on other hosts (docs/design/fitness.md).
 
-The streams between roles are opened from one side, so they do not show that the other side can connect too.
+The streams between roles are opened from one side only, so they do not prove that the other side can connect too.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ RESPONSE_S: Final = 2.0
 
 
 class RoleLink(Part):
-    """The connection to ``role``, which is ``consensus`` or ``catalog``."""
+    """Probes the connection to ``role``, which is ``consensus`` or ``catalog``, once a second."""
 
     def __init__(self, role: str, wiring: Wiring, node: Node, engine: Engine | None) -> None:
         self.name = f"link to {role}"
@@ -41,7 +41,8 @@ class RoleLink(Part):
         self._lag: Lag | None = None
 
     def lag(self) -> Lag | None:
-        """Returns since when calls have failed. None if the role does not run, because the process list reports that."""
+        """Returns since when calls have been failing, or None. Also None if the role is not running, which the process list already
+        reports."""
         listed = self._node.listed()
         runs = any(self._role in each.roles and each.state == ProcessState.RUNNING.value for each in listed)
         return self._lag if runs else None
@@ -66,7 +67,10 @@ class RoleLink(Part):
             await answer_of(CatalogStreamServiceStub(self._channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
 
     def _publish(self) -> None:
-        """Consensus forwards the requests of other nodes to the catalog, so the server is unfit without this link."""
+        """Reports the connection's state to consensus in this process.
+
+        Consensus forwards other nodes' requests to the catalog, so the server is unfit to serve while this connection is down.
+        """
         if (engine := self._engine) is not None:
             from rostra.consensus.service.stalls import CATALOG_LINK
 

@@ -19,7 +19,10 @@ from rostra.views.access.callers import Callers
 
 
 def build_stand_in(process: ProcessContext, control: Control, callers: Callers) -> StandIn:
-    """Lets this process describe and control the node for as long as there is no local role. It refuses the other methods."""
+    """Returns a fallback AgentService that is used while the node has no local role.
+
+    It can describe and control the node, and refuses all other methods with advice.
+    """
     if process.path is not None:
         command = "rostra local and the same -data-dir"
     else:
@@ -36,13 +39,13 @@ def build_stand_in(process: ProcessContext, control: Control, callers: Callers) 
 async def _lacks_local(process: ProcessContext, node: Node) -> bool:
     if process.path is None:
         return True
-    if any("local" in each.roles for each in node.listed()):  # also one that has died
+    if any("local" in each.roles for each in node.listed()):  # including one that has died
         return False
     return not await on_disk(_is_running, process.path, "local")  # it may be starting for the first time
 
 
 def _is_running(directory: Path, role: str) -> bool:
-    """Reads the process ID in the role's lock file. Testing the lock itself could make a starting process fail."""
+    """Whether the process whose ID is in the role's lock file is running. Testing the lock itself could make a starting process fail."""
     try:
         os.kill(int((directory / f"{role}.lock").read_text()), 0)
     except (OSError, ValueError, OverflowError):

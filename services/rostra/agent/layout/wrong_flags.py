@@ -1,4 +1,8 @@
-"""Stops a process whose flag leads to another role, node or cluster (docs/design/processes.md#identity-checks)."""
+"""Detects that ``-gossip``, ``-consensus``, ``-catalog`` or ``-local`` points to the wrong role, node or cluster.
+
+Each call carries its intended recipient (an ``Addressee``), and any other process refuses it. A mismatch at startup stops this process. A
+later one is usually reported as a trouble in ``rostra status`` (docs/design/processes.md#identity-checks).
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ log = logging.getLogger("rostra.agent")
 
 
 def addressees(settings: Settings, identity: Identity, given: Collection[str]) -> list[Addressee]:
-    """Returns the process that each configured address must lead to. ``given`` has the configured keys."""
+    """Returns the expected recipient at each configured address. ``given`` has the configuration keys that the user has set."""
     roles, found = settings.roles, []
     for role in ("gossip", "consensus", "catalog", "local"):
         if f"upstreams.{role}" not in given or not getattr(roles, role):
@@ -46,7 +50,7 @@ def addressees(settings: Settings, identity: Identity, given: Collection[str]) -
 
 
 class WrongFlag(Part):
-    """Checks the address of one role. It must start before the link, so that a miswired process is not announced."""
+    """Checks the address of one role. It must start before the ``Link`` to gossip, so that a misconfigured process is not announced."""
 
     def __init__(self, wiring: Wiring, identity: Identity, addressee: Addressee) -> None:
         self.name = f"check of -{addressee.role}"
@@ -56,11 +60,11 @@ class WrongFlag(Part):
         self._address = wiring.addresses(self._role)[0]
         self._is_name = bool(host_name(self._address))
         self._is_confirmed = self._role == "gossip"  # NodeIdentity checks that flag
-        """The flag has led to the right process. A later mismatch is the fault of the other process or of DNS."""
+        """Whether the flag has led to the right process. A later mismatch is then the fault of the other process or of DNS."""
         self._checked_cluster = wiring.cluster()
         self._wrong_since: float | None = None
         self._has_other_id = False
-        """The flag has led to a process with this node's name and another ID. One of the two is about to take gossip's ID."""
+        """Whether the flag has led to a process with this node's name but another ID. One of the two is about to adopt gossip's ID."""
         wiring.address_to(addressee)
 
     async def start(self) -> None:
@@ -71,7 +75,7 @@ class WrongFlag(Part):
             await asyncio.sleep(RESPONSE_S)
 
     async def run(self) -> None:
-        """A TCP address is probed for as long as the process runs, because gRPC would keep a connection to the wrong host."""
+        """Keeps probing the address. A TCP address is probed forever, because gRPC would otherwise stay connected to the wrong host."""
         while not (self._is_confirmed and self._address.startswith(UNIX)):
             await next_round()
             await self._probe()

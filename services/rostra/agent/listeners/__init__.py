@@ -1,8 +1,10 @@
 """The internal gRPC listeners of a process (docs/design/doors.md). The port for clients is ``rostra.gateway.grpc_port``.
 
-``listeners``            the server port and the role listeners, and how they recognise their callers
-``authorizer``           asks a catalog about tokens at these listeners; ``operators_servicer`` passes calls of older agents to it
-``member_check``     with admission, these listeners serve only members
-``link_calls``       takes the calls of linked clusters to a catalog in another process
-``dev_port``         the default port of a service that was started with ``-dev``
+The *server port* (8300) serves other nodes. A *role listener* serves the other processes of the same node.
+
+``listeners``     builds these listeners, and decides how they authenticate callers
+``authorizer``    checks callers' tokens with a catalog; ``operators_servicer`` forwards the operator calls of older agents to a catalog
+``member_check``  in a secure cluster, restricts these listeners to members
+``link_calls``    forwards the calls of linked clusters to a catalog in another process
+``dev_port``      access control for the default port of a service that was started with ``-dev``
 """

@@ -1,4 +1,7 @@
-"""Tokens at the server port and at role listeners. Consensus and gossip know no tokens, so the listener asks a catalog."""
+"""Checks ACL tokens at the internal gRPC listeners (the server port, and the ports of separate roles).
+
+Consensus and gossip know nothing about tokens, so each check is a call to a catalog.
+"""
 
 from __future__ import annotations
 
@@ -35,14 +38,14 @@ log = logging.getLogger("rostra.agent")
 
 LOOK_S: Final = 1.0
 REPORT_MS: Final = 10_000
-"""The stream to the catalog needs no reports. With rarer ones, gRPC would send pings instead."""
+"""The heartbeat interval of the stream to the catalog. No heartbeats are needed, but with a longer interval gRPC would send pings."""
 NOTE: Final = "catalog-has-acl"
-"""A file in the data directory, so that the process is not open between its start and the first response of its catalog."""
+"""A file that records that the catalog has ACLs, so that the ports are also protected between startup and the catalog's first response."""
 OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
 
 
 async def ask_catalog(process: ProcessContext, ask: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
-    """Asks the catalog of this node, or else the servers that gossip shows."""
+    """Calls ``ask`` with a channel to this node's catalog or, if it has none, to each server in gossip until one responds."""
     wiring, datacenter = process.wiring, process.identity.datacenter
     if wiring.reaches("catalog"):
         return await ask(wiring.channel("catalog"))
@@ -57,8 +60,11 @@ async def ask_catalog(process: ProcessContext, ask: Callable[[aio.Channel], Awai
 
 
 class ListenerAuthorizer:
-    """Implements ``TokenAuthorizer``. Access control is on if this process or its catalog has it, so that a consensus process without the
-    ``acl`` block does not open the cluster. Such a process watches its catalog between ``start`` and ``stop``."""
+    """Implements ``TokenAuthorizer`` with calls to a catalog.
+
+    ACLs are enforced if this process or its catalog has them, so that a consensus process without the ``acl`` block does not leave the
+    cluster unprotected. Such a process watches its catalog's ACL mode between ``start`` and ``stop``.
+    """
 
     def __init__(self, process: ProcessContext, is_catalog_closed: Callable[[], bool] = bool, *, is_known_on: bool = False) -> None:
         self._is_catalog_closed = is_catalog_closed
@@ -68,6 +74,7 @@ class ListenerAuthorizer:
         wiring = process.wiring
         self._is_on = is_known_on or self._acl.enabled
         self.may_change = not self._is_on and wiring.is_here("consensus") and not wiring.is_here("catalog") and wiring.reaches("catalog")
+        """Whether ``is_on`` depends on a catalog in another process, and so can change at run time."""
         self._note = process.path / NOTE if process.path is not None else None
         if self.may_change and self._note is not None:
             self._is_on = self._note.exists()
@@ -87,7 +94,7 @@ class ListenerAuthorizer:
             self._watch.cancel()
 
     async def require(self, right: Right) -> None:
-        """As ``TokenAuthorizer.require``."""
+        """Raises ``PermissionDenied`` unless the caller's token has the permission. Implements ``TokenAuthorizer.require``."""
         if (self._acl.enabled and self._acl.report_only) or (self.may_change and not self.is_on):
             return
         name = self._process.identity.name if right.resource is Resource.AGENT else ""
@@ -116,7 +123,7 @@ class ListenerAuthorizer:
         return token
 
     async def _keep_looking(self) -> None:
-        """Polls only while the catalog serves no Watch stream. Such a stream ends whenever the catalog restarts or closes."""
+        """Follows the catalog's ACL mode over a Watch stream, which closes when that mode can change. Polls while there is no stream."""
         while True:
             await asyncio.sleep(LOOK_S)
             with contextlib.suppress(RostraError, TimeoutError):
@@ -126,7 +133,7 @@ class ListenerAuthorizer:
             await self._look()
 
     async def _follow(self, stream: WatchStream) -> None:
-        """Returns if polling must continue: the catalog is too old to name its mode, or the note could not be written."""
+        """Holds the stream open. Returns if polling is needed: the catalog is too old to report its mode, or the marker was not written."""
         if stream.access is AccessMode.UNKNOWN:
             return
         await stream.send(Pace(REPORT_MS))
@@ -138,11 +145,11 @@ class ListenerAuthorizer:
         return CatalogStreamClient(self._process.wiring.channel("catalog"), self._process.identity, "consensus")
 
     async def _look(self) -> None:
-        """Only a catalog with access control has this method. While the catalog is silent, its last response counts."""
+        """Detects the catalog's ACL mode by calling a method that exists only with ACLs. If it does not respond, the last result stands."""
         try:
             await AccessReplicationClient(self._process.wiring.channel("catalog")).status(LOOK_S)
         except Unsupported:
-            with contextlib.suppress(RostraError):  # a catalog that lacks the block beside servers that have it is closed
+            with contextlib.suppress(RostraError):  # a catalog without the acl block refuses requests if other servers have it
                 async with self._catalog().write() as stream:
                     await self._switch(is_on=bool(stream.refusal))
         except RostraError:

@@ -1,7 +1,7 @@
 """Access control for the default gRPC port of ``rostra ROLE -dev``.
 
-Without ACLs, the port offers what ``-grpc-addr`` does. But nobody has asked for it, and the node's roles use their sockets instead. So
-once any of them enforces ACLs, the port takes no caller for a role, and demands a token.
+Without ACLs, this port offers the same methods as ``-grpc-addr``. But the operator did not ask for it, and the node's roles use their unix
+sockets instead. Once any of them enforces ACLs, the port therefore trusts no caller as a role, and requires a token.
 """
 
 from __future__ import annotations

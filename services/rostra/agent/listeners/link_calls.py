@@ -1,4 +1,9 @@
-"""Takes the calls of linked clusters from the server port to the catalog, with the mark that ``member_check`` has set."""
+"""Forwards the calls of linked clusters from the server port to a catalog in another process.
+
+A link is another cluster that may read this one. ``member_check`` identifies it by its certificate, and sets a *mark* (``LinkMark``) with
+its member name and key. The catalog does not see that certificate, so the mark is forwarded in the call's metadata. The catalog accepts
+marks only from a server.
+"""
 
 from __future__ import annotations
 
@@ -18,14 +23,14 @@ from rostra.errors import PermissionDenied
 
 
 def forwarding_marks(channel: grpc.aio.Channel, limit_s: float) -> Handlers:
-    """Returns the methods for links at a server port whose catalog is in another process, behind ``channel``."""
+    """Returns the server port's methods for links. They forward each call, with its mark, to the catalog behind ``channel``."""
     services = {path.split("/")[1].removeprefix("rostra.v1.") for path in LINK_METHODS}
     methods = forward(services, _MarkingChannel(channel), limit_s).methods
     return Handlers({path: methods[path] for path in LINK_METHODS})
 
 
 def taking_marks(for_links: Handlers, may_mark: Callable[[Any], bool]) -> Handlers:
-    """Returns the methods for marked calls at the catalog's role listener. ``may_mark`` judges the context of a call."""
+    """Returns the catalog's methods for forwarded link calls. ``may_mark`` decides from a call's context whether to trust its mark."""
     return Handlers({path: _taking_mark(path, handler, may_mark) for path, handler in for_links.methods.items()})
 
 
@@ -52,7 +57,7 @@ def _taking_mark(path: str, handler: Any, may_mark: Callable[[Any], bool]) -> gr
 
 
 class _MarkingChannel(TokenChannel):
-    """Adds the mark of the current task to each call."""
+    """A channel that adds the current task's mark to each call."""
 
     def _with_metadata(self, method: Any) -> Any:
         def call(*request: Any, **options: Any) -> Any:

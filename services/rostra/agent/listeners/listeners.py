@@ -1,5 +1,11 @@
-"""Builds the listeners for other processes and nodes, and decides how each authenticates its callers (docs/design/doors.md).
-``rostra.common.listener.who_may_call`` lists the methods that each offers."""
+"""Builds the internal gRPC listeners, and decides how each authenticates its callers (docs/design/doors.md).
+
+The *server port* (8300) serves other nodes. *Role listeners* (unix sockets and ``-grpc-addr``) serve the node's other processes.
+``rostra.common.listener.who_may_call`` lists the methods that each offers.
+
+A ``Standing`` says whether a caller has proven to be a server or an agent: by its certificate or, without suitable certificates, by a
+secret *ticket*. A *link* is another cluster that may read this one, and its forwarded calls carry a *mark* that identifies it.
+"""
 
 from __future__ import annotations
 
@@ -45,9 +51,9 @@ log = logging.getLogger("rostra.agent")
 ROLE_API: Final = "role API"
 ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
 ROLE_KEEPALIVE_S: Final = (VANISHED_S, VANISHED_S)
-"""For the role listener of consensus. A catalog that has moved cannot attach until the stream from its old host has ended."""
+"""Keepalive for the role listener of consensus. A catalog that has moved cannot attach until the stream from its old host has closed."""
 LinkMethods = Callable[[], Handlers] | None
-"""Returns the methods that the catalog serves to linked clusters. None if it runs in another process."""
+"""A function that returns the methods that the catalog serves to linked clusters, or None if the catalog is in another process."""
 
 
 def build_listeners(
@@ -92,7 +98,7 @@ def _tcp_listeners(
     link_methods: LinkMethods,
     recipient: Recipient,
 ) -> Iterator[ProcessListener]:
-    """Yields the server port, ``-grpc-addr`` and the port of ``-dev``, after the checks that they share."""
+    """Yields the helpers that authorize TCP callers, and then the listeners: the server port, ``-grpc-addr`` and the port of ``-dev``."""
     from rostra.agent.listeners.authorizer import ListenerAuthorizer, ask_catalog
     from rostra.agent.tls.peer_names import PeerNames
     from rostra.views.access.senders import CachedSenders, ResolvedSenders
@@ -150,7 +156,7 @@ def _disconnection(control: Control, hub: Hub | None, engine: Engine | None) -> 
     if control.is_leaving:
         return "this node is leaving the cluster"
     if hub is not None:
-        hub.use()  # an idle hub gets few reports, and would notice a partition late
+        hub.use()  # an idle hub gets few heartbeats, and would notice a partition late
         return "" if hub.is_connected else "no contact with a server that has a leader"
     return "no cluster leader" if engine is not None and not engine.leadership.leader_address else ""
 
@@ -203,7 +209,7 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, permissions
         if peer is Peer.GOSSIP_MEMBER and process.settings.admission.is_on:
             properties = context.auth_context()
             return Standing.YES if names.proves(Peer.NODE, properties) or names.has_own_key(properties) else Standing.NO
-        if process.settings.admission.node_key and peer is not Peer.AGENT:  # with a stolen CA, anyone has a server's certificate
+        if process.settings.admission.node_key and peer is not Peer.AGENT:  # with a compromised CA, anyone can have a server's certificate
             return Standing.YES if names.has_own_key(context.auth_context()) else Standing.NO
         return Standing.YES if not names.can_tell or names.proves(peer, context.auth_context()) else Standing.NO
 
@@ -218,7 +224,7 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, permissions
 
 
 def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:
-    """The methods that the server port serves to linked clusters."""
+    """Returns the methods that the server port serves to linked clusters."""
     from rostra.agent.listeners.link_calls import forwarding_marks
 
     if link_methods is not None:
@@ -234,7 +240,7 @@ def _for_marks(
     may_mark: Callable[[Any], bool],
     guard: Callable[[Handlers], Handlers] = lambda methods: methods,
 ) -> LinkMethods:
-    """The methods of a role listener for the calls of links that a server port forwards. They are built at the first such call."""
+    """Returns a function that builds a role listener's methods for forwarded link calls at first use, or None without a catalog."""
     if link_methods is None:
         return None
 
@@ -253,5 +259,5 @@ def _may_mark(process: ProcessContext, names: PeerNames, context: Any) -> bool:
 
 
 def _for_agents(process: ProcessContext, handlers: Handlers) -> Handlers:
-    """The methods behind the rate limits. Those of the catalog can also be called in batches."""
+    """Wraps the methods in the rate limits, and lets the catalog's methods be called in batches."""
     return with_batches(with_rates(handlers, process.rates, for_clients=False), {f"rostra.v1.{name}" for name in SERVICES_OF["catalog"]})

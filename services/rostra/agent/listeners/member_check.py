@@ -1,5 +1,9 @@
-"""In a cluster with admission, a listener serves only members, and ends the calls of a node that is removed
-(docs/design/doors.md#members)."""
+"""Restricts the internal listeners of a secure cluster to its members (docs/design/doors.md#members).
+
+A certificate stays valid after its node is removed, so TLS alone is not enough. From each caller's certificate this module derives a
+*claim* (node name and public key), which a catalog must confirm. Claims are rechecked while calls are open, and the calls of a removed node
+are cancelled. A *link* is another cluster, which may call only the discovery methods. An *authority* is a CA.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,7 @@ AskCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]]
 
 
 class _Holder:
-    """The holder of one certificate, and its open calls."""
+    """The caller that presents one certificate, and its open calls."""
 
     __slots__ = ("as_link", "as_server", "authorities", "calls", "claim", "index", "is_removed", "pem")
 
@@ -50,11 +54,11 @@ class _Holder:
         self.as_link = as_link
         self.as_server = as_server
         self.authorities = b""
-        """Those that were trusted when ``claim`` was made."""
+        """The CA certificates that were trusted when ``claim`` was derived."""
         self.claim: MemberClaim | None = None
-        """None: the certificate is enough."""
+        """The claim that the catalog must confirm, or None if the certificate alone is sufficient."""
         self.index: int | None = None
-        """That of the catalog when it last confirmed the claim."""
+        """The catalog's index when it last confirmed the claim."""
         self.is_removed = False
         self.calls: set[asyncio.Timeout] = set()
 
@@ -65,8 +69,10 @@ class _Holder:
 
 
 class MemberCheck:
-    """Judges each certificate at its first call, and again while it has open calls, between ``start`` and ``stop``. ``own`` has the
-    trusted authorities. ``ask_catalog`` calls its argument with the channel to a catalog."""
+    """Checks each certificate at its first call, and periodically while it has open calls, between ``start`` and ``stop``.
+
+    ``own`` has the trusted CAs. ``ask_catalog`` calls its argument with a channel to a catalog.
+    """
 
     def __init__(self, own: Certificates, server_name: str, ask_catalog: AskCatalog, look_s: float = LOOK_S) -> None:
         self._own = own
@@ -75,7 +81,7 @@ class MemberCheck:
         self._ask_catalog = ask_catalog
         self._look_s = look_s
         self._holders: dict[bytes, _Holder] = {}
-        """The accepted ones, by certificate."""
+        """The accepted callers, by certificate."""
         self._watch: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -86,7 +92,7 @@ class MemberCheck:
             self._watch.cancel()
 
     def before(self, handlers: Handlers, listener: ListenerKind, for_links: Callable[[], Handlers] | None = None) -> Handlers:
-        """The same methods, for members only. ``for_links`` returns the methods that a linked cluster gets instead; None: it gets none."""
+        """Returns ``handlers`` restricted to members. ``for_links`` returns the methods for linked clusters; if None, they get none."""
         refusals = Refusals(listener)
         return Handlers({path: self._before(path, handler, refusals, for_links) for path, handler in handlers.methods.items()})
 
@@ -122,7 +128,7 @@ class MemberCheck:
             return await refuse(path, error, context)
 
         async def method_for_link(holder: _Holder, context: Any) -> Any:
-            """Marks the call and returns what serves it, or ends it."""
+            """Marks the call as a link's and returns the method that serves it, or refuses the call."""
             if for_links is None or path not in LINK_METHODS or holder.claim is None:
                 refusals.report(path, "a node of this cluster", context, link=holder.link)
                 return await refuse(path, PermissionDenied(ONLY_DISCOVERY), context)
@@ -135,15 +141,15 @@ class MemberCheck:
                     await context.write(message)
 
         async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
-            """Writes instead of yielding, so that the call also ends while its caller does not read."""
+            """Serves a stream by writing instead of yielding, so that the call can be cancelled even while its caller is not reading."""
             await serve(request, context)
             return
-            yield  # type: ignore[unreachable] # the listener takes a stream for a generator
+            yield  # type: ignore[unreachable] # the listener expects a generator
 
         return with_behaviour(handler, serve, stream)
 
     async def _admit(self, holder: _Holder) -> _Holder:
-        """Returns the holder of the certificate, which is among the accepted ones unless it is refused."""
+        """Checks a new certificate, and returns its holder. The holder is added to ``_holders`` unless it is refused."""
         self._make_claim(holder)
         if holder.claim is not None and await self._refused([holder]):
             return holder
@@ -169,7 +175,11 @@ class MemberCheck:
                     await asyncio.sleep(0)
 
     def _make_claim(self, holder: _Holder) -> None:
-        """A server could sign any certificate, so only the end of its authority excludes it. Version 0.3 names no node."""
+        """Derives the holder's claim from its certificate.
+
+        A server with a trusted CA needs none: it could sign any certificate, so only retiring that CA excludes it. Certificates from
+        version 0.3 name no node.
+        """
         holder.authorities = self._own.material.authorities
         try:
             certificate = x509.load_pem_x509_certificate(holder.pem)
@@ -189,7 +199,7 @@ class MemberCheck:
             holder.claim, holder.index = claim, None
 
     async def _refused(self, holders: Sequence[_Holder]) -> list[_Holder]:
-        """Asks the catalog about their claims. While it is silent, its last verdict counts."""
+        """Sends the holders' claims to the catalog, and returns the refused holders. If it does not respond, its last decision stands."""
         response = await self._ask([holder.claim for holder in holders if holder.claim is not None])
         if response is None:
             return [holder for holder in holders if holder.index is None]
@@ -206,7 +216,7 @@ class MemberCheck:
             return await self._ask_catalog(
                 lambda channel: answer_of(CatalogStreamServiceStub(channel).CheckMembers(request, timeout=ASK_S))
             )
-        except Unsupported:  # a catalog of version 0.3, beside which no node can be removed
+        except Unsupported:  # a catalog of version 0.3; no node can be removed while one is running
             return CheckMembersResponse(
                 refused=[place for place, claim in enumerate(claims) if claim.as_link or not (claim.node or claim.is_unnamed)]
             )
@@ -215,7 +225,7 @@ class MemberCheck:
 
 
 def _key_of(certificate: x509.Certificate) -> bytes:
-    """Empty for a kind of key that no node has."""
+    """Returns the digest of the certificate's public key, or empty bytes for a key type that nodes do not use."""
     key = certificate.public_key()
     return key_digest(key) if isinstance(key, ec.EllipticCurvePublicKey) else b""
 

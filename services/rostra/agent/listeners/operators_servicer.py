@@ -1,4 +1,7 @@
-"""ConsensusService for tokens at the server port. Client agents of version 0.2 call it for their operators."""
+"""Serves the operator methods of ConsensusService to callers with a token, at the server port.
+
+Client agents of version 0.2 use them to list servers, remove a server and transfer leadership.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from rostra.v1 import catalog_pb2, catalog_pb2_grpc, consensus_pb2, consensus_pb
 
 
 class OperatorsByCatalog(consensus_pb2_grpc.ConsensusServiceServicer):
-    """The catalog behind ``channel`` judges the token, writes the audit log, and does the work."""
+    """Forwards each call to the catalog behind ``channel``, which checks the token, writes the audit log and performs the operation."""
 
     def __init__(self, channel: aio.Channel) -> None:
         self._catalog = catalog_pb2_grpc.CatalogServiceStub(channel)

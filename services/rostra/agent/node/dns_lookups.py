@@ -1,4 +1,7 @@
-"""Resolves a name in the process that has the node's DNS port. The gateway's own DNS may have other data, or another token."""
+"""Resolves a name for ``rostra explain`` in the process that serves the node's DNS port.
+
+The gateway has a DNS service too, but that may have other data or another token.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from rostra.v1.processes_pb2 import ProcessOrder
 
 
 class NodeLookups(DnsLookups):
-    """``own`` stands in if no other process has the dns role, or if none can be asked, as with an older version."""
+    """Sends lookups to the node's DNS processes. Falls back to ``own`` if there are none, or if none supports it (an older version)."""
 
     def __init__(self, node: Node, own: DnsLookups) -> None:
         self._node = node
@@ -19,7 +22,7 @@ class NodeLookups(DnsLookups):
         return self._own.parse(name)
 
     async def resolve(self, name: str) -> DnsResult:
-        """Of several processes, the best result counts: one that starts beside another takes no queries before it is ready."""
+        """Returns the best result among the DNS processes, because one that is still starting does not receive real queries yet."""
         others = {each.name for each in self._node.processes() if "dns" in each.roles and each.state.is_up}
         if "dns" in self._node.own.roles or not others:
             return await self._own.resolve(name)

@@ -1,4 +1,7 @@
-"""The hosts at which a server announces the ports of its other processes (docs/design/processes.md). Pure."""
+"""Tracks the hosts of a split server's consensus and catalog processes, which gossip announces as tags (docs/design/processes.md).
+
+Other nodes need these addresses if the processes do not run on gossip's host. The module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from rostra.common.role_clients.gossip import LAN
 from rostra.v1.processes_pb2 import NodeProcess
 
 HOST_TAGS: Final = {"consensus": SERVER_HOST_TAG, "catalog": ADMISSION_HOST_TAG}
-"""The roles that have a port for other nodes, and the tags for their hosts."""
+"""Maps each role that has a port for other nodes to the gossip tag for its host."""
 
 
 class Host(Struct, frozen=True):
@@ -27,7 +30,7 @@ class Host(Struct, frozen=True):
 
 
 class Hosts:
-    """``roles`` run in other processes and have a port to announce. ``stored`` is ``by_role`` of the last run."""
+    """The hosts of ``roles``, which run in other processes and have a port to announce. ``stored`` is ``by_role`` from the last run."""
 
     def __init__(self, identity: Identity, roles: Iterable[str], stored: Mapping[str, Host]) -> None:
         self._identity = identity
@@ -35,7 +38,7 @@ class Hosts:
         self.by_role = {role: host for role, host in stored.items() if role in self._roles and self._is_elsewhere(host)}
 
     def follow(self, processes: Iterable[NodeProcess]) -> None:
-        """Takes the host of each role from the first process that runs it. A role that is down keeps its host."""
+        """Updates each role's host from the first running process with that role. A role that is down keeps its last host."""
         running = [each for each in processes if ProcessState(each.state).is_up]
         for role in self._roles:
             if (process := next((each for each in running if role in each.roles), None)) is None:

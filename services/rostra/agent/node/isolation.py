@@ -1,7 +1,7 @@
-"""Decides when a node tells the others by gossip that it reaches no server.
+"""Decides when a node announces, in a gossip tag, that it cannot reach any server.
 
-In an outage of the servers every node has that trouble, and thousands of new tags would add to the outage. So a server tells it at once,
-and a client only if gossip shows a server that does not have it.
+When all servers are down, every node has this problem, and thousands of tag updates would make the outage worse. A server therefore
+announces it immediately, but a client does so only if gossip shows a healthy server.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from rostra.errors import RostraError
 LOOK_S: Final = 5.0
 """Shortest time between two reads of the member list."""
 SOUND_S: Final = 10.0
-"""A server must look sound for this long. Its tag needs time to arrive, and after an outage clients need time to connect."""
+"""How long a server must appear healthy. Its own tag takes time to arrive, and clients take time to reconnect after an outage."""
 _NEVER_TELL: Final = ("0.1.", "0.2.", "0.3.", "0.4.", "0.5.")
 
 
 class Isolation:
-    """Reads the member list only while the node has stale views and has not told it."""
+    """Tracks whether to announce the isolation. It reads the member list only while the views are stale and nothing is announced yet."""
 
     def __init__(self, gossip: GossipClient, node: str, datacenter: str) -> None:
         self._gossip = gossip
@@ -36,7 +36,7 @@ class Isolation:
         self.is_told = False
 
     async def look(self, now: float, *, is_stale: bool) -> None:
-        """Updates ``is_told``. ``is_stale``: no server confirms the views of the process that runs the node's checks."""
+        """Updates ``is_told``. ``is_stale`` is true if no server confirms the views of the process that runs the node's checks."""
         if not is_stale:
             self.is_told = False
             self._sound_since = math.inf

@@ -1,4 +1,8 @@
-"""The stream on which this process reports to the one with gossip, and gets the list of processes and its orders."""
+"""The stream from this process to the gossip process of its node (docs/design/processes.md).
+
+This process periodically reports its state on the stream. It receives the list of the node's processes, the agent's tokens, and *orders*:
+commands from another process of the node, such as reload or stop.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 log = logging.getLogger("rostra.agent")
 
 REPORT_S: Final = 1.0
-"""Between the reports of a process that is not ready. A running one reports with each round of housekeeping."""
+"""The report interval while the process is not ready. A running process reports at each round of the housekeeping timer."""
 AGAIN_S: Final = 0.25
 FIRST_RESPONSE_S: Final = 3.0
 GOODBYE_S: Final = 1.0
@@ -35,7 +39,7 @@ MAX_UNSENT: Final = 64
 
 
 class Link(Part):
-    """A part of a process without gossip. It starts first, so that the roles have the node's tokens, and stops last."""
+    """Maintains the stream, and reconnects after failures. It starts before the roles, so that they have the tokens, and stops last."""
 
     name = "link"
 
@@ -51,7 +55,7 @@ class Link(Part):
         self._task: asyncio.Task[None] | None = None
 
     def processes(self) -> Sequence[NodeProcess]:
-        """The last list. While gossip does not answer, nothing is known of the others."""
+        """Returns the node's processes as gossip last listed them. While gossip does not respond, the state of the others is unknown."""
         if self._failure is None:
             return self._listed
         own = self._own.describe()

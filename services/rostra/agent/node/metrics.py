@@ -1,4 +1,7 @@
-"""The metrics of a process in a message, and those of the node's other processes from such messages."""
+"""Passes metrics between the processes of a node, so that one endpoint can export them all.
+
+``own_metrics`` packs this process's metrics into a message, and ``metrics_of`` merges the messages from the other processes.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,10 @@ def own_metrics() -> OrderOutcome:
 
 
 def metrics_of(outcomes: Mapping[str, OrderOutcome], others: Sequence[NodeProcess]) -> OtherMetrics:
-    """Each series gets the label ``process``. ``role.up`` is 1 if a process with the role has answered, and NaN if that is unknown."""
+    """Merges the metrics that the other processes returned, and labels each series with ``process``.
+
+    Adds ``role.up`` for each role: 1 if a process with that role has responded, NaN if their state is unknown, and otherwise 0.
+    """
     found, families = [], []
     for role in sorted({role for process in others for role in process.roles}):
         having = [process for process in others if role in process.roles]

@@ -1,8 +1,12 @@
-"""The metrics port. If processes of one node have the same ``metrics_addr``, the first one listens there and answers for the whole node.
+"""The HTTP port for metrics and health probes.
 
-``/metrics`` has the text format of Prometheus. ``/health/live`` answers 200 while the event loop runs; it does not depend on a leader.
-``/health/ready`` answers 200 if every role is ready and neither the HTTP nor the DNS port is taken on all its addresses, otherwise 503 with
-their names. With ``?voter``, the consensus among them also needs its vote. ``/health/connected`` also requires contact with a leader.
+If several processes of a node have the same ``metrics_addr``, the first one listens there, and responds for the whole node.
+
+- ``/metrics`` returns the Prometheus text format.
+- ``/health/live`` returns 200 while the event loop runs. It does not depend on a leader.
+- ``/health/ready`` returns 200 if every role is ready, and neither the HTTP nor the DNS port is taken on all its addresses. Otherwise it
+  returns 503 with their names. With ``?voter``, the server must also be a Raft voter.
+- ``/health/connected`` additionally requires contact with a leader.
 """
 
 from __future__ import annotations
@@ -88,7 +92,7 @@ class _HttpPort(ABC):
 
 
 class StartupProbes(_HttpPort):
-    """The port of a process whose roles have not started. It is alive, and every other page returns 503 with ``reason``."""
+    """Serves the port until the roles have started. ``/health/live`` succeeds, and every other path returns 503 with ``reason``."""
 
     reason = "starting"
 
@@ -102,8 +106,11 @@ class StartupProbes(_HttpPort):
 
 
 class MetricsPort(_HttpPort):
-    """Serves the metrics and the health probes of a running process. With ``may_share``, an address in use
-    is no error, and is taken when it becomes free. ``disconnection`` returns why the process has no leader, or an empty string."""
+    """Serves the metrics and the health probes of a running process.
+
+    With ``may_share``, an address that is in use is no error; this process binds it once it becomes free. ``disconnection`` returns why the
+    process has no contact with a leader, or an empty string.
+    """
 
     name = "metrics port"
 
@@ -148,7 +155,7 @@ class MetricsPort(_HttpPort):
         waiting = dict.fromkeys(part.name for part in self._parts if not part.ready)
         others = self._others()
         taken = dict.fromkeys(taken_in([*troubles.present(), *(trouble for each in others for trouble in troubles_of(each))]))
-        taken.pop("gRPC port", None)  # Consul opens none by default, so a second agent on a host often has not changed it
+        taken.pop("gRPC port", None)  # Consul has no default gRPC port, so a second agent on a host often leaves it unchanged
         return [*waiting, *taken, *(each.name for each in others if each.state != ProcessState.RUNNING.value)]
 
     def _others(self) -> list[NodeProcess]:
@@ -188,7 +195,7 @@ class MetricsPort(_HttpPort):
 
 
 def _disconnect_if_stalled(transport: asyncio.WriteTransport, progress: SendProgress) -> None:
-    """Watches a closing connection, which stays open until its buffer is empty."""
+    """Aborts a closing connection whose client has stopped reading. It would otherwise stay open until its buffer is empty."""
     if not transport.get_write_buffer_size():
         return
     if progress.has_advanced():

@@ -1,4 +1,8 @@
-"""The commands to the whole node. Each reaches every process, or names those that it has missed."""
+"""Runs commands on all processes of a node: reload, set a token, and collect statistics, metrics or logs.
+
+A command is sent as an *order* to the gossip process, which relays it to the others. Each command either reaches every process, or names
+those that it missed.
+"""
 
 from __future__ import annotations
 
@@ -35,12 +39,12 @@ if TYPE_CHECKING:
 log = logging.getLogger("rostra.agent")
 
 AGAIN_S: Final = 1.0
-"""The pause before the logs are asked for again. Gossip also gets this time in addition to that of an order."""
+"""The pause before the other processes' logs are requested again. It is also added to an order's timeout, for the relay."""
 _STATES: Final = {state.value: state for state in ProcessState}
 
 
 class Outcomes(Struct):
-    """The outcomes of an order, and why there is none, by the name of the process."""
+    """The results of an order, by process name: ``done`` has the outcomes, and ``missed`` the reason for each process without one."""
 
     done: dict[str, OrderOutcome] = field(default_factory=dict)
     missed: dict[str, str] = field(default_factory=dict)
@@ -51,7 +55,10 @@ class Outcomes(Struct):
 
 
 class Node:
-    """``listed`` returns the processes. ``gossip`` is None in a process that belongs to no node, or that its parent looks after."""
+    """All processes of this node, as seen from this one. ``listed`` returns the current process list.
+
+    ``gossip`` is None in a process that belongs to no node, and in a DNS worker, which its parent manages.
+    """
 
     def __init__(self, own: OwnProcess, listed: Callable[[], Sequence[processes_pb2.NodeProcess]], gossip: aio.Channel | None) -> None:
         self.own = own
@@ -77,7 +84,7 @@ class Node:
         ]
 
     async def reload_others(self, applied: Sequence[str], needs_restart: Sequence[str]) -> tuple[Sequence[str], Sequence[str]]:
-        """Takes the keys of the reload of this process, and returns those of all."""
+        """Reloads the other processes, and merges their keys with those from this process's reload. Returns (applied, needs restart)."""
         outcomes = await self.order(ProcessOrder(reload=True))
         if outcomes.missed:
             raise RostraError(f"these processes of the node have not reloaded: {outcomes.missed_text}")
@@ -86,7 +93,7 @@ class Node:
         return list(dict.fromkeys(applied)), [key for key in dict.fromkeys(needs_restart) if key not in applied]
 
     async def set_token(self, slot: str, secret: str) -> None:
-        """This process checks and stores the token before any other gets it."""
+        """Sets an agent token in all processes. This process validates and stores it before the others receive it."""
         assert self.own.tokens is not None
         async with self._setting_token:
             await self.own.tokens.set(slot, secret)
@@ -95,7 +102,7 @@ class Node:
             raise RostraError(f"these processes of the node have not taken the token: {outcomes.missed_text}")
 
     async def add_stats(self, groups: dict[str, dict[str, str]]) -> None:
-        """Adds the numbers of the other processes. A group whose numbers are there already gets the name of its process."""
+        """Adds the other processes' statistics to ``groups``. If a group conflicts with an existing one, the process name is appended."""
         outcomes = await self.order(ProcessOrder(stats=True))
         for name, outcome in sorted(outcomes.done.items()):
             for group, numbers in outcome.stats.items():
@@ -111,7 +118,7 @@ class Node:
         return metrics_of(outcomes.done, [each for each in self.listed() if each.id != self.own.id])
 
     async def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[StreamLogsResponse], None]:
-        """Yields the new lines of all processes. A line of this process names each one that is missed."""
+        """Yields the new log lines of all processes. If a process cannot be reached, this one logs a line that names it."""
         order = ProcessOrder(logs=StreamLogsRequest(level=level, json=as_json))
         lines: asyncio.Queue[Sequence[StreamLogsResponse]] = asyncio.Queue(1)
         tell = partial(log.log, max(logging.WARNING, LEVELS[level]), "the monitor misses the log of a process")
@@ -146,7 +153,7 @@ class Node:
                 yield await lines.get()
 
     async def order(self, order: ProcessOrder) -> Outcomes:
-        """Gives an order to all other processes."""
+        """Sends an order to all other processes, and waits for their outcomes."""
         outcomes = Outcomes()
         if self._stub is None:
             return outcomes
@@ -173,7 +180,7 @@ def _disk(disk: processes_pb2.ProcessDisk) -> Disk:
 
 
 class NodeServicer(processes_pb2_grpc.NodeServiceServicer):
-    """``caller`` returns the permissions of the present request; None: access control is off."""
+    """Implements NodeService. ``caller`` returns the permissions of the current request, or None if ACLs are disabled."""
 
     def __init__(self, node: Node, name: str, caller: Callable[[], Awaitable[Caller | None]]) -> None:
         self._node = node

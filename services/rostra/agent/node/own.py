@@ -1,4 +1,7 @@
-"""This process as a part of its node: its description, and how it carries out an order."""
+"""This process as one of its node's processes: the description that it reports, and the execution of orders.
+
+An *order* is a command that another process of the node sends through the gossip process, such as reload, stop or a request for metrics.
+"""
 
 from __future__ import annotations
 
@@ -32,17 +35,20 @@ if TYPE_CHECKING:
     from rostra.consensus.service.engine import Engine
 
 LAST_RESPONSE_S: Final = 0.1
-"""Time for the response to the request that ends the process."""
+"""The delay before the process stops, so that the response to the stop request can still be sent."""
 MAX_REASON_CHARACTERS: Final = 300
 LINES_AT_ONCE: Final = 16
 LINE_CHARACTERS: Final = 15_000
-"""A longer log line is cut, so that a message stays below the limit of a listener."""
+"""Longer log lines are truncated, so that a message stays below the listener's size limit."""
 
 Reload = Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]]
 
 
 class OwnProcess:
-    """``listener`` is the socket of this process, if it has one. ``tokens`` is None without the ``acl`` block."""
+    """The state of this process that other processes can see or change. The builders of the services set many of its attributes.
+
+    ``listener`` is the address of this process's unix socket, if it has one. ``tokens`` is None without the ``acl`` block.
+    """
 
     def __init__(
         self,
@@ -61,21 +67,21 @@ class OwnProcess:
         self.started = asyncio.Event()
         self.shared_metrics_address = ""
         self.secrets_epoch: Callable[[], int] | None = None
-        """Set in a process that fetches the secrets for its own directory."""
+        """Returns the generation number of the cluster secrets. Set only in a process that fetches them for its own directory."""
         self.waits_for = ""
-        """Why the process is of no use yet, although its roles are ready."""
+        """Why the process is not usable yet although its roles are ready, or an empty string."""
         self.pinned_cluster: Callable[[], str] = str
         self.log_node_id = ""
         """The node ID, if this process has a Raft log."""
         self.engine: Engine | None = None
         self.leave_raft: Callable[[], Awaitable[bool]] | None = None
-        """Set in the process with consensus. Returns whether the server is still a member."""
+        """Removes the server from Raft, and returns whether it is still a member. Set only in the process with consensus."""
         self.link_failures = 0
         self.gossip_heard_at_s = 0.0
-        """The Unix time of the last message on the link."""
+        """The Unix time of the last message from the gossip process."""
         self.disk: ProcessDisk | None = None
         self.dns: DnsLookups | None = None
-        """Set in a process with the dns role."""
+        """Resolves names. Set only in a process with the dns role."""
         self.parts: Sequence[Role] = ()
         self._services: Sequence[Role] = ()
         self._address = _own_address(settings, listener)
@@ -134,16 +140,16 @@ class OwnProcess:
 
     @property
     def is_leaving(self) -> bool:
-        """Whether this process was told that the node leaves."""
+        """Whether this process has been notified that the node is leaving."""
         return self._stay_s is not None
 
     def gossip_has_ended(self) -> None:
-        """Ends this process too if the node leaves."""
+        """Stops this process after the drain time, if the connection to gossip was lost because the node is leaving."""
         if self._stay_s is not None:
             asyncio.get_running_loop().call_later(self._stay_s, self._stop)
 
     async def outcomes(self, order: ProcessOrder) -> AsyncGenerator[OrderOutcome, None]:
-        """Carries out an order. Only one for logs has more than one outcome."""
+        """Executes an order, and yields its outcome. Only an order for logs has more than one."""
         try:
             if order.HasField("logs"):
                 async with aclosing(_logs(order.logs)) as outcomes:

@@ -1,10 +1,19 @@
-"""ProcessService, in the process with gossip: keeps the list of the node's processes, and passes orders on to them.
+"""ProcessService, which runs in the gossip process and coordinates the other processes of its node (docs/design/processes.md).
 
-It tells the other nodes in gossip tags if the node lacks its catalog or its local role, which troubles its processes have, and at which
-hosts their ports are. A file remembers the roles of the other processes, so that one which does not start after a power cut is missed too.
-It also has their hosts, or autopilot would move the server at each start of gossip. If local shares the data directory, the file has the
-ID of the machine's boot too, because the results of its checks do not count after a reboot. Otherwise it has the address at which local
-reached gossip, because a new one takes longer to find. Without the file, the catalog shows whether the node has had local.
+Each process reports its state on a stream. The relay keeps the list of these processes (the ``Roster``), sends it to all of them, and
+forwards *orders* (commands such as reload or stop) from one to the others.
+
+It also publishes gossip tags for the other nodes: whether this node's catalog or local role is down, which troubles (persistent problems)
+its processes have, and on which hosts their ports are.
+
+The file ``roles.json`` keeps this state across restarts of gossip:
+
+- The roles of the other processes, so that one that fails to start after a power cut is still reported as missing.
+- Their hosts. Otherwise autopilot would change the server's address at each start of gossip.
+- If local shares the data directory, the machine's boot ID, because check results are invalid after a reboot.
+- Otherwise, the address at which local reached gossip, because local takes longer to find a new one.
+
+Without the file, the catalog shows whether the node has had a local role.
 """
 
 from __future__ import annotations
@@ -66,34 +75,34 @@ FILE: Final = "roles.json"
 HOSTS: Final = "hosts"
 BOOT: Final = "boot:"
 REACHED_AT: Final = "at:"
-"""The prefixes of the keys with the boot ID and with gossip's address. Version 0.10 would reject a text as a value."""
+"""The boot ID and gossip's address are stored as keys with these prefixes, because version 0.10 would reject a string value."""
 FORGOTTEN: Final = "forgotten"
-"""A key of the file: gossip has started without one, and does not know yet whether the node has had local."""
+"""A key that means that gossip started without the file, and does not know yet whether the node has had a local role."""
 LOOK_S: Final = 1.0
 REPEAT_AFTER: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
 PROBE_S: Final = 2.0
 RESPONSE_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "leave_raft": HANDOVER_S + 5.0, "logs": None}
-"""The time that the processes have for an order. For other orders it is ``SHORT_S``."""
+"""How long the processes may take for each kind of order; None means no limit. Other orders get ``SHORT_S``."""
 SHORT_S: Final = 2.0
 TOO_LATE: Final = "it did not answer in time"
 DOUBLED_S: Final = 3.0
-"""A refused process that has not asked again for this long has gone, or was admitted."""
+"""If a process that was refused as a duplicate has not retried for this long, it has exited or was admitted."""
 MAX_UNSENT: Final = 256
 _REPORTED: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
 _OWN_TAGS: Final = (AWAITS_TAG, DOWN_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
 
 _Stored: TypeAlias = dict[str, bool | dict[str, Host]]
-"""For each role whether it was lacking. Only a split server also has the key ``HOSTS``."""
+"""The content of the file: for each role, whether it was down. Only a split server also has the key ``HOSTS``."""
 
 
 class _Stream:
-    """The messages for one process. None ends the stream; so does a process that reads nothing."""
+    """The queue of messages for one process. The stream is closed by None, or when the process stops reading."""
 
     def __init__(self) -> None:
         self.unsent: asyncio.Queue[ReportResponse | None] = asyncio.Queue()
         self.unanswered = 0
-        """Reports since the last list."""
+        """The number of reports received since the list was last sent."""
         self.refusal = ""
 
     def send(self, message: ReportResponse | None) -> None:
@@ -104,11 +113,12 @@ class _Stream:
 
 
 class _Order:
-    """An order, and the processes that have it: their names by ID."""
+    """An order in progress. ``open`` maps the ID of each process that has not finished it to that process's name."""
 
     def __init__(self, request: RelayRequest) -> None:
         self.request = request
         self.is_standing = request.order.HasField("logs")
+        """Whether the order keeps producing outcomes until it is cancelled, as an order for logs does."""
         self.open: dict[str, str] = {}
         self.responses: asyncio.Queue[RelayResponse] = asyncio.Queue()
         self._lost = 0
@@ -128,7 +138,10 @@ class _Order:
 
 
 class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
-    """A part of the process with gossip. ``channel_to`` takes the path of a socket. ``admits``: the catalog has an admission port."""
+    """Implements ProcessService, and runs the loops that update the gossip tags and the file.
+
+    ``channel_to`` returns a channel to the socket at a path. ``admits`` is true if the node's catalog has an admission port.
+    """
 
     name = "relay"
 
@@ -147,9 +160,12 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         awaits_cluster: bool = False,
         take_node_id: Callable[[str], None] | None = None,
     ) -> None:
-        """``has_services`` returns whether the catalog has entries of this node that need local. Its argument says whether there is another
-        sign of that role. It may raise ``RostraError``.
-        ``awaits_cluster``: the server pins its cluster, and has no pin. ``take_node_id``: as in ``sole_roles``."""
+        """``has_services`` returns whether the catalog has entries of this node that need a local role, and may raise ``RostraError``. Its
+        argument says whether there is other evidence of that role.
+
+        ``awaits_cluster`` is true if the server will pin its cluster ID, but has none yet. ``take_node_id`` makes gossip adopt the node ID
+        of the Raft log (see ``sole_roles``).
+        """
         self._take_node_id = take_node_id
         self._awaits_cluster = awaits_cluster
         self._has_services = has_services
@@ -159,6 +175,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._directory = directory
         self._channel_to = channel_to
         self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
+        """The roles that this kind of node can have, but that do not run in this process."""
         self._stored = _read(directory / FILE) if directory is not None else {}
         self._must_store = asyncio.Event()
         may_have_forgotten_local = "local" in self._elsewhere and (not self._stored or FORGOTTEN in self._stored)
@@ -166,11 +183,11 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         # An operator who removes a role deletes only the file.
         has_lost_directory = directory is not None and (FORGOTTEN in self._stored or not (directory / "gossip" / "lan.peers").exists())
         self._must_recall_local = may_have_forgotten_local and has_lost_directory and has_services is not None
-        """Until local reports or the catalog responds, it is unknown whether the node has had that role."""
+        """Whether it is unknown if the node has had a local role. That lasts until local reports or the catalog responds."""
         self._local_key = next((key for key in self._stored if key.startswith((BOOT, REACHED_AT))), "")
-        """Where the last local process ran. Empty if that is unknown."""
+        """The file's key that records where the last local process ran, or an empty string if that is unknown."""
         self._local_id = ""
-        """The process that ``_local_key`` describes."""
+        """The ID of the process that ``_local_key`` describes."""
         described = own.describe()
         self._address_key = f"{REACHED_AT}{described.advertise_address} {described.address}"
         first_looks = UNCHECKED_LOOKS if self._local_key.startswith(BOOT) or "local" in own.roles else FIRST_REPORT_LOOKS
@@ -182,18 +199,21 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._announced = self.first_tags
         self._streams: dict[str, _Stream] = {}
         self._published = 0
-        """The version of the roster that the processes have."""
+        """The version of the roster that was last sent to the processes."""
         self._orders: dict[int, _Order] = {}
         self._order_ids = itertools.count(1)
         self._started_at = self._refused_at = time.monotonic()
 
     def _expected_roles(self) -> dict[str, bool]:
-        """A new cluster has had no DNS and no gateway. That lets those of the former one follow it (``identity_rules.was_rebuilt``)."""
+        """Returns the roles that the node must have, and for each whether it was down when gossip last ran.
+
+        A new cluster expects no DNS and no gateway, so that those of the former cluster may follow it (``identity_rules.was_rebuilt``).
+        """
         roles = [role for role in self._elsewhere if not (self._awaits_cluster and role in WITHOUT_LISTENER)]
         return {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
 
     def _valid_looks(self) -> float:
-        """Returns how long the results of the node's checks count without local."""
+        """Returns for how many ticks the node's existing check results stay valid while local has not reported."""
         if "local" not in self._elsewhere:
             return math.inf
         if self._local_key.startswith(BOOT) and self._local_key != BOOT + boot_id():
@@ -206,11 +226,12 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     @property
     def first_tags(self) -> dict[str, dict[str, str]]:
-        """The tags that gossip must start with, by pool. Otherwise the node would be healthy for a moment, or at another host."""
+        """The tags for down roles and hosts, by pool. Gossip must start with them, or the node would briefly seem healthy or on another
+        host."""
         tags = {pool: self._hosts.tags(pool) for pool in self._pools}
         lacking = self._roster.lacking
         if "consensus" in self._hosts.by_role and self._roster.has_lost("consensus"):
-            lacking.append("consensus")  # it may still vote, but cannot tell that its port reaches no catalog
+            lacking.append("consensus")  # it may still vote, but cannot report that its port reaches no catalog
         if lacking:
             tags[LAN][DOWN_TAG] = ",".join(lacking)
         if self._roster.has_outdated_results:
@@ -246,7 +267,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             raise BadRequest("order is required", field="order")
         order_id, order = next(self._order_ids), _Order(request)
         is_for_own = request.caller_id != self._own.id
-        if kind == "token" and is_for_own:  # first, because a process that starts meanwhile gets the tokens of this one
+        if kind == "token" and is_for_own:  # this process goes first, because a process that starts meanwhile gets the tokens from it
             order.open[self._own.id], is_for_own = self._own.roles[0], False
             await self._carry_out(order)
         self._orders[order_id] = order
@@ -312,7 +333,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                     process_id = process.id
                     self._welcome(process_id, stream)
                     self._hosts.follow(self._roster.processes)
-                    await self._announce()  # at once, or autopilot would move a new server to the address of gossip
+                    await self._announce()  # immediately, or autopilot would move a new server to gossip's address
         finally:
             stream.send(None)
             if self._streams.get(process_id) is stream:
@@ -321,7 +342,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._publish()
 
     def _refusal(self, process: NodeProcess) -> str:
-        """Returns why the process is not admitted, and reports that for as long as it keeps asking. It is empty if it is admitted."""
+        """Returns why the process is refused, or an empty string if it is admitted. A duplicate is also reported as a trouble."""
         for holder in self._roster.processes:
             roles = ", ".join(sorted(SOLE_ROLES.intersection(process.roles, holder.roles)))
             if roles and holder.id != process.id and holder.id in (self._own.id, *self._streams):
@@ -372,7 +393,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def _keep_looking(self) -> None:
         self._roster.report(self._own.describe())
-        settled = None  # the state that is announced
+        settled = None  # the state that was last announced
         while True:
             state = (self._roster.version, self._roster.is_unchecked, self._roster.has_outdated_results, self._awaits_local)
             if state != settled:
@@ -385,7 +406,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._hosts.follow(self._roster.processes)
                 self._must_store.set()
                 settled = state if await self._announce() else None
-            # The roster counts looks as seconds, which matters only for other processes.
+            # The roster counts each tick as one second, which matters only if there are other processes.
             await (next_beat(LOOK_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
             if time.monotonic() > self._refused_at + DOUBLED_S:
                 troubles.clear("doubled")
@@ -393,7 +414,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             self._roster.look()
 
     async def _announce(self) -> bool:
-        """Returns False if the next look must repeat it: after a failure, and while a process has a problem."""
+        """Updates the gossip tags. Returns False if the next tick must repeat this: after a failure, and while a process has a trouble."""
         of_local = {each.kind for process in self._roster.processes if "local" in process.roles for each in troubles_of(process)}
         await self._isolation.look(asyncio.get_running_loop().time(), is_stale="stale_views" in of_local)
         is_final = not any(each.troubles for each in self._roster.processes)
@@ -405,7 +426,11 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         return is_final
 
     async def _announce_in(self, pool: str) -> None:
-        """Omits the role states, then troubles, while the tags are too long: the servers depend on the tags for lost roles and hosts."""
+        """Sets this node's tags in one pool.
+
+        If they are too long, the role states are dropped first, and then troubles. The tags for down roles and hosts stay, because the
+        servers depend on them.
+        """
         troubles = [each for process in self._roster.processes for each in troubles_of(process)] if pool == LAN else []
         if pool == LAN and self._isolation.is_told:
             troubles.append(Trouble(NO_SERVER))
@@ -447,7 +472,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._must_store.set()
 
     async def _locate_local(self) -> None:
-        """Notes whether a newly started local process shares the data directory."""
+        """Records whether a newly started local process shares the data directory."""
         for process in self._roster.processes:
             is_new = process.id in self._streams and process.id != self._local_id
             if is_new and "local" in process.roles and process.has_started and self._directory is not None:
@@ -455,7 +480,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._local_key = BOOT + boot_id() if await on_disk((self._directory / "local.sock").is_socket) else self._address_key
 
     async def _store(self) -> bool:
-        """Returns whether the file is up to date."""
+        """Writes the file if its content has changed, and returns whether it is now up to date."""
         expected: _Stored = {**self._roster.to_expect}
         if self._local_key and "local" in expected:
             expected[self._local_key] = True
@@ -464,13 +489,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if self._hosts.by_role:
             expected[HOSTS] = dict(self._hosts.by_role)
         if self._directory is not None and expected != self._stored:
-            with contextlib.suppress(OSError):  # a full disk must not end gossip
+            with contextlib.suppress(OSError):  # a full disk must not stop gossip
                 await on_disk(replace_file, self._directory / FILE, msgspec.json.encode(expected))
                 self._stored = expected
         return self._directory is None or expected == self._stored
 
     async def _keep_probing(self) -> None:
-        """A process of version 0.2 does not report. It is known by its socket, and so is one that has left its socket behind."""
+        """Periodically probes the sockets of roles that have not reported.
+
+        This finds processes of version 0.2, which never report, and dead processes that have left their socket behind.
+        """
         while True:
             await next_beat(PROBE_S)
             if self._directory is not None:
@@ -479,7 +507,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 await self._check_former_local(self._directory)
 
     async def _check_former_local(self, directory: Path) -> None:
-        """Expects local if it has left services behind. Otherwise they would keep their last health status."""
+        """Expects a local role if a former one has left services in the catalog. They would otherwise keep their last health status."""
         if self._has_services is None or "local" not in self._elsewhere or "local" in self._roster.to_expect:
             return
         has_sign = self._awaits_full_gateway or await on_disk((directory / "local").is_dir)
@@ -506,7 +534,7 @@ def _give_up(order: _Order) -> None:
 
 
 def _read(file: Path) -> _Stored:
-    """A corrupt file counts as empty: the processes that run report again."""
+    """Reads the file. A corrupt file counts as empty, because the running processes will report again."""
     try:
         return msgspec.json.decode(file.read_bytes(), type=_Stored)
     except FileNotFoundError:

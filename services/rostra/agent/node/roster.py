@@ -1,6 +1,9 @@
-"""The processes of a node, as the one with gossip knows them. Pure.
+"""The list of a node's processes and their states, which the gossip process keeps. The module performs no I/O.
 
-Time is counted in looks, one each second. So a pause of this process does not make the others look dead.
+It also tracks the local role, which runs the node's health checks. If local is down for too long, the node is *unchecked*, and its check
+results can no longer be trusted.
+
+Time is counted in ticks of one second rather than read from a clock, so that a pause of this process does not make the others seem dead.
 """
 
 from __future__ import annotations
@@ -21,27 +24,27 @@ from rostra.v1.processes_pb2 import NodeProcess
 
 OBSERVER: Final = "observer"
 ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway", OBSERVER)
-"""In the order of the list."""
+"""All roles, in the order in which their processes are listed."""
 _UP: Final = frozenset(state.value for state in ProcessState if state.is_up)
 MAX_PROCESSES: Final = 64
 MAX_DESCRIPTION_BYTES: Final = 4096
 SILENT_LOOKS: Final = 10
-"""A process that is silent for so long is down."""
+"""A process that is silent for more than this many ticks is down."""
 UNCHECKED_LOOKS: Final = 20
-"""The node becomes critical if no local role has run for so long. A restart takes less."""
+"""The node becomes critical if no local role has run for this many ticks. A restart takes less time."""
 FIRST_REPORT_LOOKS: Final = 60
-"""The same after gossip's start, if local has another data directory. It may have cached gossip's former address for 30 s."""
+"""The same limit after gossip starts, if local has another data directory. Local may have cached gossip's former address for 30 s."""
 SPARE_LOOKS: Final = 600
-"""A process that is down is listed for so long if others have its roles."""
+"""How long a process that is down stays in the list if other processes run its roles."""
 
 
 def listed_roles(run: Iterable[str], *, is_observer: bool) -> list[str]:
-    """The roles of a process, as the list has them."""
+    """Returns a process's roles as they appear in the list: sorted, and with an observing catalog named ``observer``."""
     return sorted((OBSERVER if role == "catalog" and is_observer else role for role in run), key=ROLES.index)
 
 
 def troubles_of(process: NodeProcess) -> tuple[Trouble, ...]:
-    """The troubles of a process. Those that it had before it ended or fell silent no longer count."""
+    """Returns the troubles (persistent problems) that a process reports. Those of a stopped or silent process no longer count."""
     is_up = process.state in (ProcessState.RUNNING.value, ProcessState.WAITING.value)
     return tuple(Trouble(each.kind, each.about, each.details) for each in process.troubles) if is_up else ()
 
@@ -64,22 +67,25 @@ class _Entry(Struct):
 
 
 class Roster:
-    """``expected`` has the roles that the node must have, and for each whether it was lacking when gossip last ran.
-    ``first_looks`` is the time for the first report of local. The results of its checks count for ``valid_looks`` of these."""
+    """The process list, starting with ``own``, the description of the gossip process.
+
+    ``expected`` has the roles that the node must have, and for each whether it was down when gossip last ran. ``first_looks`` is the number
+    of ticks that local has for its first report. The existing check results stay valid for ``valid_looks`` ticks.
+    """
 
     def __init__(
         self, own: NodeProcess, expected: Mapping[str, bool], first_looks: int = UNCHECKED_LOOKS, valid_looks: float = math.inf
     ) -> None:
         self.version = 0
-        """Grows with each change of the list. Free disk space does not count, because it changes constantly."""
+        """Increases with each change of the list. Free disk space does not count, because it changes constantly."""
         self._own_roles = frozenset(own.roles)
         self._entries: dict[str, _Entry] = {}
         self._looks_for_local = 0 if expected.get("local") else first_looks
-        """The looks that remain until the node is unchecked."""
+        """The ticks that remain until the node is unchecked."""
         self._valid_looks = valid_looks
-        """The looks that remain until the results from before gossip's start are outdated. Infinite once local has taken over."""
+        """The ticks that remain until the check results from before gossip's start are outdated. Infinite once local has taken over."""
         self._looks_for_sync = math.inf
-        """The looks that remain for local to replace the results from before its outage. Infinite until it has started."""
+        """The ticks that remain for local to replace the results from before its outage. Infinite until it has started."""
         self.report(own)
         for role, was_lacking in expected.items():
             self.expect(role, is_down=was_lacking)
@@ -95,17 +101,17 @@ class Roster:
 
     @property
     def awaits_local(self) -> bool:
-        """Whether no local role has been ready since gossip's start or since the node was unchecked, but one still has time."""
+        """Whether local has not become ready yet (since gossip started, or since the node was unchecked), but still has time."""
         return self._looks_for_sync > 0 and not self.is_unchecked
 
     @property
     def has_outdated_results(self) -> bool:
-        """Whether local has yet to replace outdated results. One that runs but never becomes ready gets a limited time."""
+        """Whether local has yet to replace outdated check results. This is time-limited, in case local runs but never becomes ready."""
         return -FIRST_REPORT_LOOKS < self._valid_looks <= 0 and not self.is_unchecked
 
     @property
     def lacking(self) -> list[str]:
-        """The roles whose absence the servers must know of."""
+        """The roles that are down, among those that the servers must know about (catalog and local)."""
         lacks = {
             "catalog": self.has_lost("catalog"),
             "local": self.is_unchecked and "local" in self._roles(self._entries.values()),
@@ -114,7 +120,7 @@ class Roster:
 
     @property
     def to_expect(self) -> dict[str, bool]:
-        """``expected`` for the next start."""
+        """The value of ``expected`` to store for the next start."""
         lacking = self.lacking
         return {role: role in lacking for role in sorted(self._roles(self._entries.values()) - self._own_roles - {OBSERVER})}
 
@@ -124,11 +130,11 @@ class Roster:
         return bool(states) and states <= {ProcessState.DOWN.value, ProcessState.STOPPED.value}
 
     def is_reported(self, role: str) -> bool:
-        """Whether a process with this role describes itself."""
+        """Whether a running process with this role sends its own reports."""
         return any(role in entry.process.roles and entry.is_up and entry.process.version for entry in self._entries.values())
 
     def expect(self, role: str, *, is_down: bool = False) -> None:
-        """Lists a role that no listed process has."""
+        """Adds a placeholder for the role, unless a listed process has it."""
         if role not in self._roles(self._entries.values()):
             state = ProcessState.DOWN if is_down else ProcessState.UNKNOWN
             reason = "it has not reported since gossip started"
@@ -136,13 +142,13 @@ class Roster:
             self.version += 1
 
     def report_older(self, role: str, address: str) -> None:
-        """Takes a process that answers at the socket of a role, but does not report."""
+        """Lists a process of an older version, which responds at the role's socket but sends no reports."""
         if not self.is_reported(role):
             self._entries.pop(role, None)
             self.report(NodeProcess(id=role, roles=[role], state=ProcessState.RUNNING.value, address=address, has_started=True))
 
     def report(self, described: NodeProcess) -> None:
-        """Takes the description of a process that runs. A new one replaces one that has ended. Raises ``Busy`` if the list is full."""
+        """Adds or updates a running process. A new process replaces a dead one with its roles. Raises ``Busy`` if the list is full."""
         process, known = NodeProcess(), self._entries.get(described.id)
         process.CopyFrom(described)
         if known is None:
@@ -166,7 +172,7 @@ class Roster:
                 self._valid_looks = math.inf
 
     def end(self, process_id: str, state: ProcessState, reason: str) -> None:
-        """Notes that a process is stopped or down, unless that is known."""
+        """Marks a process as stopped or down, unless it already is."""
         entry = self._entries.get(process_id)
         if entry is not None and (entry.is_up or entry.process.state == ProcessState.UNKNOWN.value):
             entry.process.state, entry.process.reason = state.value, reason
@@ -175,7 +181,7 @@ class Roster:
                 del self._entries[process_id]
 
     def look(self) -> None:
-        """Lets a second pass."""
+        """Advances the time by one second, and marks silent processes as down."""
         self._looks_for_local -= 1
         self._looks_for_sync -= 1
         self._valid_looks -= 1
@@ -188,7 +194,7 @@ class Roster:
                 self.version += 1
 
     def _replace(self, roles: Collection[str]) -> None:
-        """Takes each role from one process that has ended, or that has never described itself."""
+        """Removes each of these roles from one entry that is dead or has never reported, because a new process now has the role."""
         for role in roles:
             for process_id, entry in self._entries.items():
                 if role in entry.process.roles and not (entry.is_up and entry.process.version):

@@ -1,4 +1,4 @@
-"""RoleService on the server port, and its client: the roles of a server, for the consoles of other nodes."""
+"""RoleService and its client, with which the web console of any node lists a server's roles and their processes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from rostra.v1 import processes_pb2, processes_pb2_grpc
 
 
 class ServerRoles(processes_pb2_grpc.RoleServiceServicer):
-    """``listed`` returns the processes of this node, from memory. The listener authorizes the caller."""
+    """Serves this node's roles, and fetches those of other servers. ``listed`` returns this node's processes, from memory.
+
+    The server port's listener authorizes the caller.
+    """
 
     def __init__(self, identity: Identity, listed: Callable[[], Sequence[processes_pb2.NodeProcess]]) -> None:
         self._identity = identity

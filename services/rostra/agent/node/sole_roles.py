@@ -1,4 +1,7 @@
-"""A node has one consensus and one local process. Gossip admits the first that reports (docs/design/processes.md#identity-checks)."""
+"""Ensures that a node runs only one consensus and one local process (docs/design/processes.md#identity-checks).
+
+These are the *sole roles*. The node's gossip process admits the first process that reports one, and refuses later ones.
+"""
 
 from __future__ import annotations
 
@@ -23,14 +26,18 @@ log = logging.getLogger("rostra.agent")
 
 SOLE_ROLES: Final = frozenset({"consensus", "local"})
 SUCCESSOR: Final = "successor"
+"""The process ID with which a process asks for a role if it may have a running predecessor."""
 RECONNECT_S: Final = 15.0
 """After its start, gossip refuses the process ID ``SUCCESSOR`` for this long, so that a running predecessor keeps its role."""
 CONNECT_S: Final = 6.0
-"""Longer than a connection attempt that began during a partition."""
+"""Longer than a connection attempt that started during a partition."""
 
 
 async def require_role(gossip: aio.Channel, process: NodeProcess) -> None:
-    """Raises ``Conflict`` if another process has a sole role of ``process``. Gossip checks a report of a stop, but does not list it."""
+    """Raises ``Conflict`` if another process has a sole role of ``process``.
+
+    The process is reported as stopped, so that gossip checks it without adding it to the list.
+    """
     process.state = ProcessState.STOPPED.value
     call = ProcessServiceStub(gossip).Report(iter([ReportRequest(process=process)]), timeout=CONNECT_S, wait_for_ready=True)
     with suppress(PermissionDenied, Unsupported):  # gossip does not list this process
@@ -38,8 +45,11 @@ async def require_role(gossip: aio.Channel, process: NodeProcess) -> None:
 
 
 async def wait_while_replaced(gossip: aio.Channel, process: NodeProcess, lacks_catalog: Callable[[], bool]) -> None:
-    """Holds back a process that has a successor, until its link ends it. Returns if gossip is down, unless the node's catalog is down too:
-    the whole server may then have been replaced or removed."""
+    """Blocks while another process has taken over this one's sole role. The stream to gossip will then stop this process.
+
+    Returns if the role is free or gossip is down. If the node's catalog is down too, it keeps waiting, because the whole server may have
+    been replaced or removed.
+    """
     while True:
         try:
             return await require_role(gossip, process)
@@ -50,7 +60,7 @@ async def wait_while_replaced(gossip: aio.Channel, process: NodeProcess, lacks_c
 
 
 def take_node_id(gossip: ProcessContext, node_id: str) -> None:
-    """Restarts gossip with the node ID of the admitted Raft log, if it has another one. Raises ``RostraError`` if that is configured."""
+    """Restarts gossip with the node ID of the Raft log, if its own differs. Raises ``RostraError`` if its own ID is configured."""
     if node_id == gossip.identity.id:
         return
     if gossip.settings.identity.node_id:

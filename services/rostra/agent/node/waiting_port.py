@@ -14,18 +14,21 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 OPEN_AFTER_S: Final = 1.0
-"""A normal start does not open the port early, so that a startup probe still covers the loading of the data."""
+"""The delay before the port opens. A normal start is quicker, so a startup probe still covers the loading of the data."""
 
 
 class WaitingPort:
-    """Listens on ``address``, unless that is empty. As the first listener of the process, it releases the address in ``start``."""
+    """Serves the probes on ``address``, unless that is empty.
+
+    It is the first listener of the process, and its ``start`` closes the port, so that the real metrics port can bind it.
+    """
 
     def __init__(self, address: str) -> None:
         self._address = address
         self._probes: StartupProbes | None = None
 
     async def during(self, what: str, work: Awaitable[T]) -> T:
-        """Awaits ``work``. Meanwhile, the process is alive, and not ready because it waits for ``what``."""
+        """Awaits ``work``. Meanwhile, the probes report the process as alive, but not ready because it is waiting for ``what``."""
         opening = asyncio.create_task(self._open(what), name="waiting port")
         try:
             return await work

@@ -1,8 +1,8 @@
-"""What DNS and the gateway need in a process that belongs to no node (docs/design/processes.md).
+"""Support for replicas: DNS and gateway processes that belong to no node and do not gossip (docs/design/processes.md).
 
-``directory``           the temporary directory for its certificate and token
-``servers``          finds the servers by ``-servers``, then by their member list
-``gossip_servicer``  GossipService, read from a server
-``reports``          tells the leader that the replica is connected
-``readiness``        when a balancer may send requests, and the time for which they are still answered after SIGTERM
+``directory``        the temporary directory for a replica's certificate and token
+``servers``          finds the servers through ``-servers``, and then through their member list
+``gossip_servicer``  implements GossipService by reading from a server
+``reports``          reports to the leader that the replica is connected
+``readiness``        decides when a load balancer may send requests, and drains them after SIGTERM
 """

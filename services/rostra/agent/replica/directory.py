@@ -1,4 +1,4 @@
-"""The private directory in which a replica of a secure cluster keeps its key, certificate and token while it runs."""
+"""The private temporary directory for the key, certificate and token of a replica (DNS or gateway without a node)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from rostra.errors import RostraError
 
 @contextlib.contextmanager
 def temporary_directory(path: Path) -> Iterator[None]:
-    """Creates the directory, and removes it at the end. Also removes the directories that killed replicas have left beside it."""
+    """Creates the directory, and removes it on exit. Also removes the directories that killed replicas have left beside it."""
     try:
         make_directory(path.parent)
         path.mkdir(mode=0o700)

@@ -1,4 +1,4 @@
-"""GossipService in a process without gossip: members and coordinates come from the server port of a server."""
+"""GossipService for a replica, which does not gossip: members and coordinates are read from a server's server port."""
 
 from __future__ import annotations
 
@@ -23,13 +23,16 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 ATTEMPT_S: Final = 1.5
-"""How long the gossip of one server is waited for, if there is another one to ask."""
+"""How long to wait for one server's gossip service if there is another server to try."""
 NEEDS_TOKEN: Final = "a replica reads the members with an agent's certificate, or with an acl.tokens.agent that has node:read on all nodes"  # noqa: S105
 
 
 class ServersGossip:
-    """Asks the server of the views, and the others if its gossip does not answer. Like the gossip role, it shows everything: its callers
-    leave out what a client may not read. ``own_token`` returns the token of this process."""
+    """Forwards each call to the server that the views use, or to the other servers if its gossip does not respond.
+
+    Like the gossip role, it returns unfiltered results; its callers remove what a client may not read. ``own_token`` returns the token of
+    this process.
+    """
 
     def __init__(self, servers: Servers, upstreams: Upstreams, own_token: Callable[[], str]) -> None:
         self._servers = servers
@@ -45,7 +48,7 @@ class ServersGossip:
         return await self._first_response(connection, lambda stub: answer_of(stub.ListCoordinates(request, timeout=self._servers.hold_s)))
 
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
-        """Passes a server's stream on. It ends with ``Unavailable`` when the views move, because only they notice a frozen server."""
+        """Forwards a server's stream. Raises ``Unavailable`` when the views switch servers, because only they detect a frozen server."""
 
         async def begin(stub: Any) -> tuple[Any, AsyncGenerator[Any, None]]:
             messages = messages_of(stub.WatchMembers, request)

@@ -1,6 +1,9 @@
-"""When a replica is ready: from the moment that it has caught up until SIGTERM. It stays ready without servers, because an outage would
-otherwise take all replicas, and their stale responses, out of the balancer. It is not ready on a cluster that awaits its
-restore, where no service has instances."""
+"""Decides when a replica (DNS or gateway without a node) reports itself ready to load balancers.
+
+It is ready from the moment that it has caught up until SIGTERM. It stays ready without servers, because an outage would otherwise remove
+all replicas from the balancer, although they can still serve stale responses. It is not ready while the cluster waits for a restore,
+because no service has instances then.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,10 @@ REPEAT_S: Final = 30.0
 
 
 class Readiness(Part):
-    """``unready`` names the parts of the process that are not ready. After SIGTERM, the replica still answers for ``drain_s``."""
+    """The replica's readiness, and the logging of why it is not ready.
+
+    ``unready`` returns the parts of the process that are not ready. After SIGTERM, the replica keeps serving for ``drain_s``.
+    """
 
     name = "replica"
 
@@ -44,7 +50,7 @@ class Readiness(Part):
         return self._has_server and not self._is_draining and not self._servers.awaits_restore
 
     async def run(self) -> None:
-        """Raises ``RostraError`` if the servers are those of another datacenter."""
+        """Follows the connections to servers until cancelled. Raises ``RostraError`` if a server belongs to another datacenter."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._explain_wait(), name="why the replica waits")
             while True:
@@ -55,7 +61,7 @@ class Readiness(Part):
                     await connection.follow(asyncio.Event().wait(), min(Reason))
 
     async def drain(self, on_drain: Callable[[], None] | None) -> None:
-        """Becomes unready, and returns when a balancer has had the time to notice."""
+        """Marks the replica as not ready, and returns once a load balancer has had time to notice."""
         self._is_draining = True
         if self._has_server:
             log.info("draining: not ready, but still answering", extra={"seconds": self._drain_s})

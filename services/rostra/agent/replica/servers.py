@@ -1,4 +1,4 @@
-"""The servers of a replica: those that ``-servers`` leads to, and those in their member list."""
+"""Finds the servers for a replica (DNS or gateway without a node): first through ``-servers``, then from their member list."""
 
 from __future__ import annotations
 
@@ -22,12 +22,15 @@ from rostra.views.failover.upstreams import Upstream
 log = logging.getLogger("rostra.agent")
 
 RESOLVE_S: Final = 1.0
-"""Interval of the look-ups while no server answers."""
+"""The interval between DNS lookups while no server responds."""
 
 
 class ServersOfReplica(ServersByGossip):
-    """The catalogs of a replica. ``entries`` are those of ``-servers``, and ``port`` is for an entry without one. ``is_served`` tells
-    whether the views have a server that knows a leader."""
+    """The catalogs that a replica's views can use.
+
+    ``entries`` are the values of ``-servers``, and ``port`` is their default port. ``is_served`` returns whether the views are connected to
+    a server that knows a leader.
+    """
 
     def __init__(
         self,
@@ -40,15 +43,15 @@ class ServersOfReplica(ServersByGossip):
     ) -> None:
         super().__init__(gossip, identity, connector, entries)
         self.hindrance = "no server has listed the members yet"
-        """Why the servers may be of no use to a replica. It is empty from the first sign that they are not too old."""
+        """Why the servers may be unusable for a replica. It becomes empty at the first sign that their version is recent enough."""
         self._port = port
         self._is_served = is_served
         self._resolved: dict[str, list[str]] = {}
         """The last addresses of each entry."""
         self._unresolved: dict[str, str] = {}
-        """Why the last look-up of an entry has failed."""
+        """Why the last lookup of each entry failed."""
         self._unlisted: dict[str, Upstream] = {}
-        """The resolved addresses that the member list has not had since, such as that of a balancer."""
+        """The resolved addresses that have not appeared in the member list since their lookup, such as that of a load balancer."""
         self._refusal = ""
 
     @property
@@ -67,7 +70,7 @@ class ServersOfReplica(ServersByGossip):
         return [self._unresolved.get(entry, entry) for entry in self._joins]
 
     async def start(self) -> None:
-        """Resolves the entries before the views look for a server. A resolver that hangs does not keep the ports closed."""
+        """Resolves the entries before the views choose a server. A resolver that hangs does not keep the ports closed."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RESOLVE_S):
                 await asyncio.gather(*map(self._resolve, self._joins))
@@ -90,9 +93,9 @@ class ServersOfReplica(ServersByGossip):
         except Unsupported as error:
             self.hindrance = self.hindrance and str(error)
         except (NoLeader, NoServers):
-            pass  # no server was asked
+            pass  # no server was reached
         except RostraError as error:
-            self.hindrance = ""  # the catalog is of use without gossip
+            self.hindrance = ""  # the catalog is usable without gossip
             if isinstance(error, PermissionDenied) and str(error) != self._refusal:
                 self._refusal = str(error)
                 log.warning("this replica knows only the servers of -servers", extra={"reason": error})
@@ -104,7 +107,7 @@ class ServersOfReplica(ServersByGossip):
                 await self._resolve(entry)
 
     async def _resolve(self, entry: str) -> None:
-        """Looks up all addresses of an entry. If that fails, the last ones stay."""
+        """Looks up all addresses of an entry. If that fails, the previous ones stay."""
         try:
             self._resolved[entry] = [str(address) for address in await resolve(entry, self._port)]
             self._unresolved.pop(entry, None)
@@ -118,8 +121,11 @@ class ServersOfReplica(ServersByGossip):
         }
 
     def _check_cluster(self, address: str, cluster_id: str) -> None:
-        """Refuses a server of another cluster, which may have got the address of a former server. Only ``-servers`` leads to another
-        cluster, such as one that was restored from a backup, and only while the present one does not answer."""
+        """Raises ``NotServed`` for a server of another cluster, which may have inherited a former server's address.
+
+        The replica switches to another cluster (such as one restored from a backup) only through ``-servers``, and only while the current
+        one does not respond.
+        """
         said = cluster_tag(cluster_id)
         if self._cluster not in ("", said) and (self._is_served() or address not in self._unlisted):
             raise NotServed(f"the server at {address} is of cluster {said}, this replica is of cluster {self._cluster}")

@@ -1,5 +1,7 @@
-"""Creates authorities and certificates for ``rostra tls`` and for admission: P-256 keys, with Consul's names and key usages, so that
-agents of rostra and of Consul accept them."""
+"""Creates certificate authorities (CAs) and certificates, for ``rostra tls`` and for admission.
+
+They have P-256 keys and Consul's names and key usages, so that both rostra and Consul agents accept them.
+"""
 
 from __future__ import annotations
 
@@ -41,8 +43,11 @@ class KeyPair(Struct, frozen=True):
 def make_authority(
     now: datetime, days: int, allowed_names: Sequence[str] = (), *, common_name: str = "", uri: str = "", since: datetime | None = None
 ) -> KeyPair:
-    """Creates a root authority. With ``allowed_names``, its certificates are valid only for names in these domains. ``uri`` is its
-    alternative name. ``since`` is when it begins, if not now. Raises ``BadRequest``."""
+    """Creates a root CA. Raises ``BadRequest``.
+
+    With ``allowed_names``, its certificates are valid only for names in these domains. ``uri`` is its alternative name. ``since`` is the
+    start of its validity, if that is not now.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
     serial = x509.random_serial_number()
     try:
@@ -91,12 +96,12 @@ def has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bo
 
 
 def public_part(key: bytes) -> bytes:
-    """The public key of a private key, both in PEM."""
+    """Returns the public key of a private key, both in PEM."""
     return load_private_key(key).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
 
 def read_public_key(pem: bytes) -> ec.EllipticCurvePublicKey:
-    """Raises ``BadRequest`` for anything but a P-256 key."""
+    """Parses a public key in PEM. Raises ``BadRequest`` for anything but a P-256 key."""
     try:
         key = load_pem_public_key(pem)
     except (ValueError, UnsupportedAlgorithm):
@@ -107,17 +112,17 @@ def read_public_key(pem: bytes) -> ec.EllipticCurvePublicKey:
 
 
 def fingerprint(certificate: bytes) -> bytes:
-    """The SHA-256 of the first certificate in PEM. Raises ``ValueError`` if there is none."""
+    """Returns the SHA-256 of the first certificate in the PEM data. Raises ``ValueError`` if there is none."""
     return x509.load_pem_x509_certificate(certificate).fingerprint(SHA256())
 
 
 def key_digest(key: ec.EllipticCurvePublicKey) -> bytes:
-    """The SHA-256 of a public key in DER, by which the servers know an admitted node."""
+    """Returns the SHA-256 of the key in DER, by which the servers identify an admitted node."""
     return sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).digest()
 
 
 def first_certificate(pem: bytes) -> bytes:
-    """The first certificate in PEM, without whatever follows it. Raises ``ValueError`` if there is none."""
+    """Returns only the first certificate of the PEM data. Raises ``ValueError`` if there is none."""
     return x509.load_pem_x509_certificate(pem).public_bytes(Encoding.PEM)
 
 
@@ -132,7 +137,7 @@ def certify(
     *,
     uri: str = "",
 ) -> bytes:
-    """Like ``make_certificate``, for a key that exists. ``uri`` is a further alternative name. Returns the certificate in PEM."""
+    """Like ``make_certificate``, but for an existing key. ``uri`` is an additional alternative name. Returns the certificate in PEM."""
     issuer, issuer_key = _load_authority(authority)
     if issuer.not_valid_after_utc <= now:
         raise BadRequest(f"the authority expired on {issuer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", field="ca")
@@ -150,8 +155,10 @@ def certify(
 
 
 def bridge(old: KeyPair, new: bytes) -> bytes:
-    """Certifies the name and the key of the authority ``new`` with ``old`` (a cross-certificate, RFC 5280, section 3.2). Behind a
-    certificate of the new authority, it lets a peer verify that trusts only the old one."""
+    """Returns a cross-certificate in which the CA ``old`` signs the name and key of the CA ``new`` (RFC 5280, section 3.2).
+
+    When it is appended to a certificate from the new CA, a peer that trusts only the old CA can verify that certificate.
+    """
     (issuer, issuer_key), subject = _load_authority(old), x509.load_pem_x509_certificate(new)
     key, serial = subject.public_key(), x509.random_serial_number()
     assert isinstance(key, ec.EllipticCurvePublicKey)
@@ -163,7 +170,7 @@ def bridge(old: KeyPair, new: bytes) -> bytes:
 
 
 def has_same_terms(chain: bytes, other: bytes) -> bool:
-    """Whether the first certificates of two chains in PEM have the same issuer, key and names, and the rest is equal."""
+    """Whether two PEM chains are the same except for dates: the leaves have the same issuer, key and names, and the rest is equal."""
     try:
         (one, *rest), (two, *other_rest) = x509.load_pem_x509_certificates(chain), x509.load_pem_x509_certificates(other)
     except ValueError:
@@ -223,7 +230,7 @@ def _load_authority(authority: KeyPair) -> tuple[x509.Certificate, ec.EllipticCu
 
 
 def _key_identifier(issuer: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> x509.AuthorityKeyIdentifier:
-    """The key identifier from the authority's own certificate. It may differ from the usual digest of the key."""
+    """Returns the key identifier from the CA's own certificate, which may differ from the usual digest of the key."""
     try:
         own = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except x509.ExtensionNotFound:

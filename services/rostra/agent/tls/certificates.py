@@ -1,5 +1,7 @@
-"""The current certificates and authorities of every listener of a process. ``reload`` reads the files again: new handshakes use the new
-files, existing connections stay open."""
+"""Holds the current certificates, keys and CAs ("authorities") of every listener of a process.
+
+A reload reads the files again. New handshakes then use the new files, and existing connections stay open.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ class Certificates:
         self.settings = settings
         self._clock = clock
         self.checks: list[Callable[[Material], object]] = []
-        """Each raises ``ConfigError`` if a listener cannot use the new files. OpenSSL rejects some that gRPC accepts."""
+        """Validators that raise ``ConfigError`` if a listener cannot use the new files. OpenSSL rejects some files that gRPC accepts."""
         self.material = self.read()
 
     def read(self) -> Material:
@@ -51,7 +53,7 @@ class Certificates:
 
 
 class ProcessCertificates:
-    """The certificates of all listeners of a process; None for a listener without TLS. ``internal_rpc`` may have only authorities."""
+    """The certificates of all listeners of a process; None for a listener without TLS. ``internal_rpc`` may have only CAs."""
 
     def __init__(self, settings: Tls, clock: Callable[[], datetime] = utc_now) -> None:
         """Raises ``ConfigError`` with the problems of every section."""
@@ -72,7 +74,7 @@ class ProcessCertificates:
         if problems:
             raise ConfigError(problems)
         self.when_changed: list[Callable[[], None]] = []
-        """Called after a reload that changed a certificate."""
+        """Callbacks that run after a certificate has changed."""
 
     @property
     def all(self) -> Sequence[Certificates]:
@@ -80,12 +82,12 @@ class ProcessCertificates:
 
     @property
     def lifetimes(self) -> Sequence[Lifetime]:
-        """The lifetimes of all certificates and authorities."""
+        """The lifetimes of all certificates and CAs."""
         return [lifetime for each in self.all for lifetime in each.material.lifetimes]
 
     @property
     def notes(self) -> Sequence[tuple[str, dict[str, str]]]:
-        """The notes of all listeners (see ``Certificates.notes``), and one for each certificate that ends soon."""
+        """The notes of all listeners (see ``Certificates.notes``), and one for each certificate that expires soon."""
         now = self._clock()
         soon = [
             (f"certificate {'expires soon' if each.ends > now else 'has expired'}", fields) for each, fields in ending(self.lifetimes, now)
@@ -93,7 +95,7 @@ class ProcessCertificates:
         return [*(note for each in self.all for note in each.notes), *soon]
 
     def warn(self) -> None:
-        """Logs the notes of the listeners, once at the start and once for each reload. ``ExpiryWatch`` logs what ends soon."""
+        """Logs the notes of the listeners, once at the start and once for each reload. ``ExpiryWatch`` logs upcoming expiries."""
         for each in self.all:
             for event, fields in each.notes:
                 log.warning(event, extra=fields)
@@ -112,7 +114,7 @@ class ProcessCertificates:
         return lambda: self._take(found)
 
     async def follow(self) -> None:
-        """Reads the files of the sections that the agent writes itself, and no others. Raises ``ConfigError``."""
+        """Rereads only the sections whose files the agent writes itself, for example after a renewal. Raises ``ConfigError``."""
         found = [(each, await on_disk(each.read)) for each in self.all if each.settings.renews_itself or each.settings.client_authorities]
         if any(material != each.material for each, material in found):
             self._take(found)

@@ -25,7 +25,10 @@ class _Connection:
 
 
 class RenewableChannel(Channel):
-    """``open_channel`` creates a gRPC channel. ``on_failure`` is called when a call has ended and the channel cannot connect."""
+    """A gRPC channel whose underlying connection can be replaced with ``renew``.
+
+    ``open_channel`` creates a gRPC channel. ``on_failure`` is called when a call has finished and the channel cannot connect.
+    """
 
     def __init__(self, open_channel: Callable[[], aio.Channel], on_failure: Callable[[], None]) -> None:
         self._open_channel = open_channel
@@ -35,7 +38,7 @@ class RenewableChannel(Channel):
         self._closing: set[asyncio.Task[None]] = set()
         self._closed = False
         self.refusal = ""
-        """Why no secure connection could be made, by the last check; empty: no reason is known."""
+        """Why no secure connection could be made, according to the last check. Empty if no reason is known."""
 
     def renew(self) -> None:
         """Makes later calls use a new connection."""

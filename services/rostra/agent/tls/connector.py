@@ -1,8 +1,8 @@
-"""Creates the channels of a process to other processes: with TLS if authorities are configured, and without TLS over unix sockets.
+"""Creates the channels of a process to other processes: with TLS if CAs are configured, and without TLS over unix sockets.
 
 gRPC always checks for one name in the certificate of the peer. If any name is allowed (without ``verify_server_hostname``), the connector
 first expects the usual name, ``server.DATACENTER.DOMAIN``. If this fails, it reads the certificate of the peer and expects the name found
-there. The authority is always checked.
+there. The CA is always checked.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class CertificateNames(Struct, frozen=True):
 
     @classmethod
     def of(cls, datacenter: str, domain: str) -> CertificateNames:
-        """Consul's names. ``domain`` may end with a dot."""
+        """Returns the names that Consul uses for this datacenter and domain. ``domain`` may end with a dot."""
         where = f"{datacenter}.{domain.rstrip('.')}"
         return cls(f"server.{where}", f"client.{where}") if datacenter else cls()
 
@@ -53,7 +53,10 @@ class _Peer:
 
 
 class SecureConnector:
-    """A ``rostra.common.rpc.channels.Connector`` to servers. Role listeners have their own method, because clients have them too."""
+    """Implements ``rostra.common.rpc.channels.Connector`` for connections to servers.
+
+    The ports of separate roles have their own method, because client nodes, with a client's certificate, have such ports too.
+    """
 
     def __init__(self, certificates: ProcessCertificates, names: CertificateNames) -> None:
         self._certificates = certificates
@@ -62,7 +65,7 @@ class SecureConnector:
         certificates.when_changed.append(self._renew)
 
     def connect(self, target: str) -> aio.Channel:
-        """Opens a channel to a server, without TLS if no authority is configured. If the server then requires TLS, the log names it."""
+        """Opens a channel to a server, without TLS if no CA is configured. If the server then requires TLS, that is logged."""
         return self._channel(target, at_role_listener=False)
 
     def connect_to_role_listener(self, target: str) -> aio.Channel:

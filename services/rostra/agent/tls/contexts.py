@@ -1,4 +1,4 @@
-"""TLS contexts for asyncio: for HTTPS, DNS over TLS and health checks, which follow a reload, and for looking at another agent."""
+"""Creates ``ssl`` contexts for HTTPS, DNS over TLS and health checks, which follow reloads, and for probing another agent."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def _restrict(context: ssl.SSLContext, certificates: Certificates) -> None:
 
 
 class AgentTls:
-    """The contexts of health checks that show the agent's certificate, and trust its authorities if it has any."""
+    """The TLS contexts for health checks that present the agent's certificate, and trust its CAs if it has any."""
 
     def __init__(self, certificates: Certificates, server_name: str) -> None:
         self.server_name = server_name
@@ -90,7 +90,7 @@ class AgentTls:
 
 
 def peer_check_context(material: Material | None) -> ssl.SSLContext:
-    """Creates a context to read the certificate of another agent. It accepts any name, but only from trusted authorities. Without
+    """Creates a context to read the certificate of another agent. It accepts any name, but only from trusted CAs. Without
     ``material``, it accepts any certificate."""
     if material is None:
         return client_context(is_verified=False, protocols=["h2"])

@@ -19,9 +19,11 @@ NO_SUITE: Final = "ECDHE-PSK-CHACHA20-POLY1305"
 
 
 def restrict_grpc(tls: Tls) -> None:
-    """Limits all gRPC of this process to the versions and cipher suites that both ``tls.grpc`` and ``tls.internal_rpc`` permit. Must run
-    before the first use of gRPC. Its Python binding has no options for these, but its core reads a variable once. TLS 1.3 has its own
-    suites, so an empty list for TLS 1.2 leaves only TLS 1.3."""
+    """Limits all gRPC in this process to the TLS versions and cipher suites that both ``tls.grpc`` and ``tls.internal_rpc`` permit.
+
+    This must run before the first use of gRPC. Its Python binding has no such options, but its core reads an environment variable once. TLS
+    1.3 has its own suites, so an empty list for TLS 1.2 leaves only TLS 1.3.
+    """
     used = [each for each, is_used in ((tls.grpc, tls.grpc.is_on), (tls.internal_rpc, tls.internal_rpc.has_authority)) if is_used]
     lists = [names for each in used if (names := openssl_names(each.tls_cipher_suites))]
     lists += [() for each in used if each.tls_min_version == "tlsv1_3"]
@@ -29,7 +31,7 @@ def restrict_grpc(tls: Tls) -> None:
         return
     before = os.environ.get(SUITES_VARIABLE)
     os.environ[SUITES_VARIABLE] = ":".join([*(name for name in lists[0] if all(name in other for other in lists)), NO_SUITE])
-    grpc.insecure_server_credentials()  # starts the core; scripts of checks must not inherit the variable
+    grpc.insecure_server_credentials()  # starts the core; check scripts must not inherit the variable
     if before is None:
         del os.environ[SUITES_VARIABLE]
     else:
@@ -37,7 +39,7 @@ def restrict_grpc(tls: Tls) -> None:
 
 
 def server_credentials(certificates: Certificates, *, ask_clients: bool) -> grpc.ServerCredentials:
-    """Creates the credentials of a listener. With ``ask_clients``, clients need a certificate from a trusted authority."""
+    """Creates the credentials of a listener. With ``ask_clients``, clients need a certificate from a trusted CA."""
     served = certificates.material
 
     def current() -> grpc.ServerCertificateConfiguration | None:
@@ -55,8 +57,7 @@ def server_credentials(certificates: Certificates, *, ask_clients: bool) -> grpc
 
 
 def channel_credentials(material: Material) -> grpc.ChannelCredentials:
-    """Creates the credentials for a connection to another agent: our certificate if we have one, and the authorities that the
-    peer's must come from."""
+    """Creates the credentials for a connection to another agent: our certificate, if any, and the CAs that verify the peer."""
     return grpc.ssl_channel_credentials(material.authorities, material.key or None, material.chain or None)
 
 

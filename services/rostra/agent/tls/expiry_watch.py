@@ -1,6 +1,6 @@
-"""Reports the certificates of a process that end soon: in the log, as metrics, and to the other nodes in a gossip tag.
+"""Reports certificates of this process that expire soon: in the log, as metrics, and to other nodes in a gossip tag.
 
-Open connections outlive their certificates. So without a report, the first sign is an election that fails.
+Open connections outlive their certificates, so without this the first symptom would be a failed election.
 """
 
 from __future__ import annotations
@@ -54,8 +54,10 @@ class Tags(Protocol):
 
 
 class ExpiryWatch(Part):
-    """A part of a process whose first role is ``role``. ``loaded`` returns its present certificates. ``gossip`` is None if the process
-    cannot reach that role."""
+    """Periodically checks the certificates that ``loaded`` returns.
+
+    ``role`` is the first role of this process, and names its gossip tag. ``gossip`` is None if the process cannot reach gossip.
+    """
 
     name = "certificates"
 
@@ -68,7 +70,7 @@ class ExpiryWatch(Part):
         self._clock = clock
         self._repeat_at: dict[Lifetime, datetime] = {}
         self._announced: tuple[str, datetime] | None = None
-        """The value of the tag that gossip last took, and when."""
+        """The tag value that gossip last accepted, and when."""
 
     async def start(self) -> None:
         TLS.watch(_OWN, partial(self._left_s, "cert_file"))
@@ -106,7 +108,7 @@ class ExpiryWatch(Part):
         return min(certificate.ends, now + min(max(left / 10, SHORTEST_PAUSE), LONGEST_PAUSE))
 
     async def _announce(self, first: Lifetime | None, now: datetime) -> None:
-        """Sets the tag, or removes it if nothing ends. A failure is tried again at the next look."""
+        """Sets the tag, or removes it if nothing expires soon. A failure is retried at the next check."""
         before, value = self._announced, "" if first is None else Ending(int(first.ends.timestamp()), first.use).tag_value
         if self._gossip is None or (before is not None and before[0] == value and (not value or now - before[1] < TAG_AGAIN)):
             return
@@ -121,7 +123,7 @@ class ExpiryWatch(Part):
             self._announced = value, now
 
     def _left_s(self, key_end: str) -> float | None:
-        """Seconds until the first certificate ends whose setting ends in ``key_end``; None if there is none."""
+        """Returns the seconds until the earliest expiry among certificates whose setting ends in ``key_end``, or None if there is none."""
         first = min((each.ends for each in self._loaded() if each.key.endswith(key_end)), default=None)
         return None if first is None else (first - self._clock()).total_seconds()
 
@@ -134,6 +136,6 @@ class ExpiryWatch(Part):
 
 
 def _first_ending(loaded: Iterable[Lifetime], now: datetime) -> Lifetime | None:
-    """The certificate that ends first; None if none ends soon. Of several that have ended, one that the cluster needs."""
+    """Returns the certificate that expires first, or None if none expires soon. Among expired ones, those that consensus needs win."""
     soon = (each for each in loaded if each.ends_soon(now))
     return min(soon, key=lambda each: (max(each.ends, now), each.use not in FOR_CONSENSUS, each.ends), default=None)

@@ -1,4 +1,4 @@
-"""When the certificates in a file end, and whether that is soon. Pure."""
+"""Computes when certificates expire, and whether that is soon enough for a warning or a renewal. The module performs no I/O."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ BACKDATED: Final = timedelta(minutes=5)
 
 @dataclass(frozen=True, slots=True)
 class Lifetime:
-    """A loaded certificate. ``key`` is the setting that names its file, for example ``tls.https.ca_file``."""
+    """The expiry of a loaded certificate. ``key`` is the setting that names its file, for example ``tls.https.ca_file``."""
 
     key: str
     file: str
     subject: str
     ends: datetime
     renewed_after: timedelta | None = None
-    """Half of the life of a certificate that renews itself: it is due then. None: an operator renews it."""
+    """Half the lifetime of an automatically renewed certificate, after which it is due. None if an operator renews it."""
 
     @classmethod
     def of(cls, key: str, file: str, certificate: Certificate, *, renews_itself: bool = False) -> Lifetime:
@@ -34,24 +34,25 @@ class Lifetime:
 
     @property
     def use(self) -> str:
-        """``internal_rpc``, ``https``, ``grpc`` or ``etcd``."""
+        """The section that uses the certificate: ``internal_rpc``, ``https``, ``grpc`` or ``etcd``."""
         return self.key.split(".")[-2]
 
     def ends_soon(self, now: datetime) -> bool:
-        """Whether the certificate should be replaced now. True also after its end."""
+        """Whether the certificate should be replaced now. Also true after its expiry."""
         return self.ends - now <= (WARN_BEFORE if self.renewed_after is None else self.renewed_after / 2)
 
     def is_due(self, now: datetime) -> bool:
-        """Whether a certificate that renews itself should do so now. So should one that is not valid yet: a clock was wrong."""
+        """Whether an automatically renewed certificate is due for renewal. It is also due if it is not valid yet, as a clock was wrong."""
         half = self.renewed_after
         return half is not None and not half < self.ends - now <= 2 * half + BACKDATED
 
 
 def authority_lifetimes(found: Sequence[tuple[str, str, Certificate]], chain: Sequence[Certificate], now: datetime) -> Iterator[Lifetime]:
-    """Yields the lifetimes of the trusted authorities, each given with its key and file.
+    """Yields the lifetimes of the trusted CAs. ``found`` lists each with its configuration key and file.
 
-    Leaves out an authority that was renewed under the same name and key. Also leaves out one that had ended before it was loaded, as some
-    in a system's bundle have, unless it issued ``chain`` or no other is left."""
+    Omits a CA that was renewed under the same name and key. Also omits one that had expired before it was loaded, as some in a system
+    bundle have, unless it issued ``chain`` or no valid CA is left.
+    """
     ends = sorted((each.not_valid_after_utc, _identity(each)) for _, _, each in found)
     latest = {identity: end for end, identity in ends}
     issuers = {each.issuer for each in chain}
@@ -63,7 +64,7 @@ def authority_lifetimes(found: Sequence[tuple[str, str, Certificate]], chain: Se
 
 
 def ending(lifetimes: Iterable[Lifetime], now: datetime) -> list[tuple[Lifetime, dict[str, str]]]:
-    """Returns the certificates that end soon, each with the fields for the log. One that several settings share is returned once."""
+    """Returns the certificates that expire soon, each with the fields for the log. One that several settings share is returned once."""
     same: dict[tuple[str, str, datetime], list[Lifetime]] = {}
     for each in lifetimes:
         if each.ends_soon(now):
@@ -75,7 +76,7 @@ def ending(lifetimes: Iterable[Lifetime], now: datetime) -> list[tuple[Lifetime,
 
 
 def _identity(authority: Certificate) -> tuple[bytes, bytes]:
-    """The name and the public key, which a renewal keeps."""
+    """Returns the CA's name and public key, which stay the same when it is renewed."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 

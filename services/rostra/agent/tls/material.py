@@ -1,6 +1,6 @@
-"""Reads and checks the certificates, keys and authorities of one ``tls`` section before anything uses them.
+"""Reads and validates the certificates, keys and CAs ("authorities") of one ``tls`` section, before anything uses them.
 
-All problems are reported at once, and at the start instead of at the first handshake. Each names the configuration key and the file.
+All problems are reported together, and at startup rather than at the first handshake. Each names the configuration key and the file.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _CERTIFICATE: Final = re.compile(rb"-----BEGIN (?:X509 )?CERTIFICATE-----[^-]*--
 
 @dataclass(frozen=True, slots=True)
 class Material:
-    """The certificate chain, private key and trusted authorities of a listener, in PEM as in the files. An agent that only
+    """The certificate chain, private key and trusted CAs of a listener, in PEM as in the files. An agent that only
     connects to servers may have no chain and no key."""
 
     authorities: bytes
@@ -43,7 +43,7 @@ class Material:
     open_mode: int = field(default=0, compare=False)
     """The permissions of the key file if users other than its owner and group have access; otherwise 0."""
     is_for_clients: bool = field(default=True, compare=False)
-    """Whether the certificate's usages permit to show it to a server."""
+    """Whether the certificate's key usages permit client authentication."""
 
 
 def read_material(section: str, settings: TlsSettings, now: datetime) -> Material:
@@ -94,7 +94,7 @@ class _Reader:
         key_pem = self._read("key_file", settings.key_file)
         open_mode = self._mode if self._mode & stat.S_IRWXO else 0
         key = None if key_pem is None else self._parse_key(key_pem)
-        if chain and not settings.renews_itself:  # the agent must start, to get a new one
+        if chain and not settings.renews_itself:  # with automatic renewal, the agent must start in order to get a new one
             self._check_dates(chain)
         if chain and key is not None and key.public_key() != chain[0].public_key():
             self._problem("key_file", settings.key_file, f"is not the key of {section}.cert_file {settings.cert_file}")
@@ -110,7 +110,7 @@ class _Reader:
     def _authority_files(self) -> Iterator[tuple[str, str]]:
         if self._settings.ca_file:
             yield "ca_file", self._settings.ca_file
-        if os.path.exists(self._settings.client_authorities):  # the first start makes it
+        if os.path.exists(self._settings.client_authorities):  # the first start creates it
             yield "ca_file", self._settings.client_authorities
         if self._settings.ca_path:
             try:
@@ -163,8 +163,11 @@ class _Reader:
 
 
 def _certificates(data: bytes) -> list[Certificate]:
-    """Parses a bundle of authorities. Public bundles have old ones with the serial number 0, of which ``cryptography`` warns, and which it
-    announces to refuse. They would then be left out here; the TLS libraries still trust them."""
+    """Parses a bundle of CA certificates.
+
+    Public bundles contain old ones with serial number 0, which ``cryptography`` warns about and plans to reject. Such certificates are then
+    skipped here; the TLS libraries still trust them.
+    """
     from cryptography.x509 import load_pem_x509_certificate
 
     found = []
@@ -181,7 +184,7 @@ def _certificates(data: bytes) -> list[Certificate]:
 
 
 def _is_for_clients(certificate: Certificate) -> bool:
-    """A certificate without extended usages is for all (RFC 5280, section 4.2.1.12)."""
+    """Whether the certificate permits client authentication. One without extended usages permits all (RFC 5280, section 4.2.1.12)."""
     from cryptography.x509 import ExtendedKeyUsage, ExtensionNotFound
     from cryptography.x509.oid import ExtendedKeyUsageOID
 
@@ -192,7 +195,7 @@ def _is_for_clients(certificate: Certificate) -> bool:
 
 
 def _issuer_problem(chain: Sequence[Certificate], authorities: Sequence[Certificate]) -> str:
-    """Returns an empty string if one certificate of the chain was issued directly by an authority, or is one itself."""
+    """Returns why the chain is untrusted, or an empty string if one of its certificates is a trusted CA or was issued directly by one."""
     from cryptography.exceptions import UnsupportedAlgorithm
 
     from rostra.agent.tls.authority import has_issued
@@ -206,5 +209,5 @@ def _issuer_problem(chain: Sequence[Certificate], authorities: Sequence[Certific
 
 
 def utc_now() -> datetime:
-    """The wall-clock time, which the validity of certificates depends on."""
+    """Returns the wall-clock time, which the validity of certificates depends on."""
     return datetime.now(UTC)

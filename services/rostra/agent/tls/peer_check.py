@@ -1,6 +1,6 @@
 """Finds out why a TLS connection to another agent fails. gRPC reports little more than that the socket was closed.
 
-The check performs its own handshake with this agent's certificate and authorities. The result is a reason for the log, or the names in the
+The check performs its own handshake with this agent's certificate and CAs. The result is a reason for the log, or the names in the
 certificate of the peer for the connector.
 """
 
@@ -20,9 +20,9 @@ from rostra.connecting.streams import open_streams
 
 LIMIT_S: Final = 5.0
 REFUSAL_S: Final = 2.0
-"""The time to wait after the handshake: with TLS 1.3, a server rejects our certificate only after it, in the next data that we read."""
+"""How long to wait after the handshake. With TLS 1.3, a server's rejection of our certificate arrives only with the next read."""
 UNTRUSTED: Final = frozenset({18, 19, 20, 21})
-"""OpenSSL's error codes for a certificate chain that does not lead to a trusted authority."""
+"""OpenSSL's error codes for a certificate chain that does not lead to a trusted CA."""
 
 
 class PeerFinding(Struct, frozen=True):

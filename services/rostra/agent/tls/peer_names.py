@@ -1,4 +1,4 @@
-"""Tells from the certificate of a caller what kind of process it is (docs/design/tls.md#callers)."""
+"""Determines from a caller's certificate whether it is a server, another agent, or a process of this node (docs/design/tls.md#callers)."""
 
 from __future__ import annotations
 
@@ -18,25 +18,27 @@ _FIRST_IN_PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END 
 
 
 class PeerNames:
-    """Judges the callers of the server port and of role listeners."""
+    """Classifies the callers of the internal gRPC listeners by their certificates."""
 
     def __init__(self, certificates: ProcessCertificates, names: CertificateNames) -> None:
         self._certificates = certificates.internal_rpc
         self._names = names
         self._own: set[bytes] = set()
-        """Each certificate that this process has had: the processes of a node do not reload at the same moment."""
+        """Every certificate that this process has had, because the processes of a node do not all reload at the same moment."""
         self._note_own()
         certificates.when_changed.append(self._note_own)
 
     @property
     def can_tell(self) -> bool:
-        """Whether every caller has a certificate, and every server one with a server's name. Without ``verify_server_hostname``, a server
-        may have any name, and a client that of a server."""
+        """Whether certificates reliably identify servers: every caller must present one, and only servers have a server's name.
+
+        Without ``verify_server_hostname``, a server may have any name, and a client may have a server's.
+        """
         own = self._certificates
         return own is not None and own.settings.verify_incoming and own.settings.verify_server_hostname
 
     def proves(self, peer: Peer, properties: Properties) -> bool:
-        """Whether the caller is this kind of process."""
+        """Whether the caller's certificate proves that it is this kind of peer."""
         if has_name(properties, self._names.server):
             return True
         if peer is not Peer.SERVER and any(_first(pem) in self._own for pem in properties.get("x509_pem_cert", ())):
@@ -54,8 +56,11 @@ class PeerNames:
 
 
 def has_name(properties: Properties, name: str) -> bool:
-    """Matches as gRPC does when it connects to a server, so that a server can call with the certificate with which it answers: a wildcard
-    stands for one label, and the common name counts only in a certificate without other names."""
+    """Whether the caller's certificate is valid for ``name``.
+
+    The rules are those that gRPC uses when connecting, so that a server can use the same certificate in both directions. A wildcard covers
+    one label, and the common name counts only if there are no alternative names.
+    """
     has_alternatives = bool(properties.get("x509_subject_alternative_name"))
     found = properties.get("peer_dns" if has_alternatives else "x509_common_name", ())
     wanted = name.lower().encode()
@@ -64,7 +69,7 @@ def has_name(properties: Properties, name: str) -> bool:
 
 @lru_cache(maxsize=32)
 def _have_one_key(pem: bytes, other: bytes) -> bool:
-    from cryptography import x509  # an agent without TLS does not pay for it
+    from cryptography import x509  # an agent without TLS does not import it
     from cryptography.exceptions import UnsupportedAlgorithm
 
     try:
@@ -74,6 +79,6 @@ def _have_one_key(pem: bytes, other: bytes) -> bool:
 
 
 def _first(pem: bytes) -> bytes:
-    """The first certificate, without line breaks; empty if there is none."""
+    """Returns the base64 of the first certificate without line breaks, or empty bytes if there is none."""
     found = _FIRST_IN_PEM.search(pem)
     return b"".join(found[1].split()) if found else b""

@@ -1,4 +1,8 @@
-"""The datacenters that this process can reach: their names, from its catalog, and views of each one that is used."""
+"""Tracks the other datacenters that this process can reach, and keeps a hub with views for each one that is used.
+
+Their names come from this datacenter's catalog. A datacenter is reached either over the WAN pool or through a *link*: a read-only
+connection to another secure cluster, the *provider*.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ if TYPE_CHECKING:
 
 _REFUSED: Final = "was refused by its provider"
 POLL_S: Final = 2.0
-"""Interval at which a server of version 0.3 or older is asked for the datacenters. Newer ones send each change."""
+"""How often a server of version 0.3 or older is polled for the datacenters. Newer servers send each change."""
 
 
 class LimitedDatacenters:
@@ -46,8 +50,11 @@ class LimitedDatacenters:
 
 
 class DatacenterViews(Part):
-    """Has a hub for each other datacenter, created at its first use. All hubs use the catalogs of this datacenter, which forward the
-    requests. The hub of this datacenter must call ``take``."""
+    """Keeps a hub for each other datacenter, created at first use.
+
+    All these hubs connect to this datacenter's catalogs, which forward the requests. This datacenter's own hub must call ``take`` with each
+    list of datacenters that it receives.
+    """
 
     name = "datacenters"
 
@@ -64,11 +71,15 @@ class DatacenterViews(Part):
         self._must_poll = asyncio.Event()
         self._hubs: dict[str, Hub] = {}
         self._link_hubs: dict[str, LinkHub] = {}
-        """By the ID of the link."""
+        """The hubs of links, by link ID."""
         self._wanted: asyncio.Queue[Hub] = asyncio.Queue()
 
     def take(self, datacenters: Sequence[Datacenter] | None) -> None:
-        """Takes the list of the present server. Empty: it does not know them yet, so the last list stays. None: it sends no lists."""
+        """Applies the list of datacenters from the current server.
+
+        An empty list means that the server does not know them yet, so the last list stays. None means that it sends no lists, and must be
+        polled.
+        """
         if datacenters is self._taken:
             return
         self._taken = datacenters
@@ -143,10 +154,10 @@ class DatacenterViews(Part):
         return await self._catalogs.of(known.name).list_node_coordinates()
 
     async def list(self) -> Sequence[str]:
-        """Returns the names of all datacenters, nearest first. Raises if no catalog answers."""
+        """Returns the names of all datacenters, nearest first. Raises if no catalog responds."""
         found = await self._catalogs.list_datacenters()
-        # The caller may use these names at once. But the response may be older than the list of the stream, which is not sent again.
-        # An outdated response must not bring back a removed link, so only the stream adds links.
+        # The caller may use these names immediately. But the response may be older than the list from the stream, which is not resent. An
+        # outdated response must not bring back a removed link, so only the stream adds links.
         self._known = {**self._others([each for each in found if not each.is_link]), **self._told}
         self._close_link_hubs()
         return [each.name for each in found]
@@ -170,6 +181,6 @@ class DatacenterViews(Part):
     async def _poll(self) -> None:
         IS_BACKGROUND.set(True)
         while await self._must_poll.wait():
-            with contextlib.suppress(RostraError):  # the last list stays valid until a catalog answers again
+            with contextlib.suppress(RostraError):  # the last list stays valid until a catalog responds again
                 await self.list()
             await asyncio.sleep(POLL_S)

@@ -1,4 +1,7 @@
-"""Asks the consensus of each server why there is no leader. Gossip cannot tell: after a restart, it lacks the servers that are down."""
+"""Explains why the cluster has no leader, for ``rostra status``, by querying the consensus service of each server.
+
+Gossip alone cannot determine this, because after a restart it does not list the servers that are down.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +22,9 @@ from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2, raft_pb2
 
 RESPONSE_S: Final = 1.0
-"""For each of the two rounds of calls. Both must fit into the time of the verdict about the servers."""
+"""The timeout for each of the two rounds of calls. Both must fit into the time limit of the status check for servers."""
 MAX_ASKED: Final = 16
-"""In one round."""
+"""The most addresses that are queried in one round."""
 OWN: Final = ""
 """Stands for the address of this node's consensus, which need not be reachable at the announced one."""
 
@@ -30,13 +33,16 @@ Outcome: TypeAlias = Status | RostraError
 
 
 class Elections:
-    """``GetStatus`` needs neither a leader nor a token, so this also works while no token can be checked."""
+    """Queries the servers with ``GetStatus``, which needs neither a leader nor a token, and so works while tokens cannot be checked."""
 
     def __init__(self, process: ProcessContext) -> None:
         self._process = process
 
     async def survey(self, servers: Sequence[Member]) -> Election | None:
-        """``servers`` are those in gossip. Returns None if a server has a leader, or if none tells its voters."""
+        """Returns the voters and their problems, or the state of the bootstrap. ``servers`` are the servers in gossip.
+
+        Returns None if a server has a leader, or if no server reports its voters or a pending bootstrap.
+        """
         alive = [each for each in servers if each.status is MemberStatus.ALIVE]
         has_own = self._process.identity.server and self._process.wiring.reaches("consensus")
         outcomes = await self._ask_all([*([OWN] if has_own else []), *map(server_address, alive)])
@@ -70,7 +76,10 @@ class Elections:
         return dict(zip(asked, await asyncio.gather(*map(self.ask, asked)), strict=True))
 
     async def _unjoined(self, alive: Sequence[Member]) -> tuple[str, ...]:
-        """Leaves out look-ups, which may contain secrets, and names that do not resolve in time."""
+        """Returns the join addresses at which gossip has no live server.
+
+        Omits discovery lookups, which may contain secrets, and names that do not resolve in time.
+        """
         from rostra.gossip.joining import resolve  # a separate gateway does not load gossip otherwise
 
         settings, known = self._process.settings, {(each.address, each.port) for each in alive}
@@ -90,7 +99,7 @@ class Elections:
 
 
 async def _get_status(channel: aio.Channel) -> Status:
-    """Calls without the generated stubs, which client agents do not load."""
+    """Calls ``GetStatus`` without the generated stubs, which client agents do not load."""
     request = consensus_pb2.ConsensusServiceGetStatusRequest
     method = channel.unary_unary("/rostra.v1.ConsensusService/GetStatus", request.SerializeToString, Status.FromString)
     return await answer_of(method(request(), timeout=RESPONSE_S))
@@ -101,7 +110,7 @@ def _statuses(outcomes: Mapping[str, Outcome]) -> list[Status]:
 
 
 def _newest_voters(outcomes: Mapping[str, Outcome]) -> Sequence[raft_pb2.RaftMember]:
-    """A server that was removed may still count itself, so the newest log decides (Raft, section 5.4.1)."""
+    """Returns the voters according to the newest log, because a removed server may still count itself (Raft, section 5.4.1)."""
     elections = [each.election for each in _statuses(outcomes) if each.election.voters]
     return max(elections, key=lambda each: (each.last_log_term, each.last_log_index)).voters if elections else ()
 

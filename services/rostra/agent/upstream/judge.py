@@ -1,4 +1,4 @@
-"""Asks the catalog before an operation on the whole cluster that this agent does through gossip."""
+"""Has a catalog authorize the cluster-wide operations that this agent performs through gossip: force-leave and keyring changes."""
 
 from __future__ import annotations
 
@@ -22,15 +22,20 @@ FORCE_LEAVE_S: Final = 2.0
 
 
 class CatalogJudge:
-    """The caller must also check the right with ``callers``. That check decides alone if no server can judge."""
+    """Authorizes gossip operations with a server.
+
+    The caller must also check the permission locally with ``callers``. For force-leave, that check alone decides if no server responds.
+    """
 
     def __init__(self, servers: Servers, callers: Callers) -> None:
         self._servers = servers
         self._callers = callers
 
     async def authorize(self, operation: GossipOperation, member: str = "") -> None:
-        """Raises ``PermissionDenied`` if the token of the present task may not do the operation. If no server answers, the keyring stays
-        closed. Force-leave does not, because operators need it to repair a cluster."""
+        """Raises ``PermissionDenied`` if the current task's token may not perform the operation.
+
+        If no server responds, a keyring operation fails. Force-leave is allowed, because operators need it to repair a cluster.
+        """
         is_repair = operation is GossipOperation.FORCE_LEAVE
         request_id, timeout_s = secrets.token_bytes(REQUEST_ID_BYTES), FORCE_LEAVE_S if is_repair else call_limit_s(self._servers.hold_s)
 
@@ -47,7 +52,10 @@ class CatalogJudge:
                 raise
 
     async def _ask_older(self, channel: aio.Channel, operation: GossipOperation) -> None:
-        """An older server records nothing, and does not say whether it has access control. If it has, it can resolve the token."""
+        """Checks the permission at a server that lacks the authorization call.
+
+        Such a server writes no audit record, and does not report whether it has ACLs. If it has them, it can resolve the token.
+        """
         if self._callers.is_on:
             return
         resource, level = operation.right

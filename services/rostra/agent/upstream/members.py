@@ -1,4 +1,8 @@
-"""Finds the servers: from the gossip member list, or from consensus."""
+"""Finds the servers of this datacenter, from the gossip member list or from consensus.
+
+``ServersByGossip`` lists the catalogs that a client agent's views can connect to. The ``RaftSource`` classes provide the leader and the
+Raft peers for the gateway's status endpoints.
+"""
 
 from __future__ import annotations
 
@@ -33,26 +37,31 @@ if TYPE_CHECKING:  # a client agent does not import consensus
     from rostra.consensus.service.engine import Engine
 
 SWITCHES_PER_S: Final = 200
-"""What one server takes: the connection and the first views of an agent cost it about 5 ms."""
+"""How many new agents one server can accept per second. An agent's connection and first views cost it about 5 ms."""
 RETRY_S: Final = 0.5
 QUICK_S: Final = 1.0
 """The timeout of a call to consensus if there is another source."""
 
 
 def switch_delay_s(population: int, rng: random.Random) -> float:
-    """Returns how long a client waits before it connects to a new cluster. All clients learn of it together, and it may have only one
-    server. Handshakes that wait for too long there are given up and repeated, so a fleet that came at once might never get through."""
+    """Returns a random delay before a client connects to a new cluster.
+
+    All clients learn of the cluster at the same time, and it may have only one server. Handshakes that wait too long are abandoned and
+    repeated, so a fleet that connects simultaneously might never get through.
+    """
     return rng.random() * population // SWITCHES_PER_S
 
 
 class ServersByGossip(Part):
-    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.views.failover.upstreams.Upstreams``). Gossip
-    says in the tag of this node which cluster it belongs to. Servers of another one are left out."""
+    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.views.failover.upstreams.Upstreams``).
+
+    This node's own gossip tag names its cluster. Servers of other clusters are omitted.
+    """
 
     name = "servers"
 
     def __init__(self, gossip: GossipClient, identity: Identity, connector: Connector, joins: Sequence[str]) -> None:
-        """``joins``: the configured addresses of members to join."""
+        """``joins`` has the configured join addresses."""
         self._gossip = gossip
         self._identity = identity
         self._connector = connector
@@ -62,12 +71,12 @@ class ServersByGossip(Part):
         self._upstreams: dict[str, Upstream] = {}
         self._cluster = ""
         self._tags: dict[str, str | None] = {}
-        """The cluster tag of each living server, by address. None: a version before 0.4."""
+        """The cluster tag of each live server, by address. It is None for versions before 0.4."""
         self._said: dict[str, str] = {}
-        """The cluster that each living server named in its last Hello, by address."""
+        """The cluster that each live server named in its last Hello, by address."""
         self._used = ""
         self._switches_at = 0.0
-        """After a change of the cluster, there are no candidates until this time of the event loop."""
+        """After a change of cluster, there are no candidates until this event loop time."""
 
     @property
     def ready(self) -> bool:
@@ -87,7 +96,7 @@ class ServersByGossip(Part):
         return tuple(self._upstreams.values())
 
     def sought(self) -> Sequence[str]:
-        """Returns the servers that have not left, including failed ones. Returns the addresses to join if no server was ever seen."""
+        """Returns the servers that have not left, including failed ones, or the join addresses if no server was ever seen."""
         return self.known() or self._joins
 
     def known(self) -> Sequence[str]:
@@ -99,7 +108,7 @@ class ServersByGossip(Part):
         return tuple(server for server in self._servers.values() if server_address(server) in self._upstreams)
 
     def recall(self, servers: Sequence[Member]) -> None:
-        """Uses these servers until gossip shows any."""
+        """Uses these servers from a previous run until gossip shows any."""
         self._take(Members(servers, settled=False))
 
     def population(self) -> int:
@@ -149,8 +158,11 @@ class ServersByGossip(Part):
         self._cluster = cluster
 
     def _check_cluster(self, address: str, cluster_id: str) -> None:
-        """Tags can lag, and older servers have none; the Hello decides. Gossip cannot choose a cluster of older servers, so this process
-        follows one if no server of its own is alive."""
+        """Raises ``NotServed`` if the cluster ID in a server's Hello message is not this node's.
+
+        The Hello decides, because tags can lag and older servers have none. Gossip cannot choose a cluster of older servers, so this
+        process switches to one if no server of its own cluster is alive.
+        """
         said = self._said[address] = cluster_tag(cluster_id)
         own = self._cluster or self._used
         if own and said != own:
@@ -167,8 +179,10 @@ class ServersByGossip(Part):
 
 
 class RaftByGossip(RaftSource):
-    """The servers for a gateway that cannot reach consensus. The peers are the servers in the gossip member list. ``followed``
-    has them already, so that a request does not walk all members."""
+    """The leader and the peers for a gateway that cannot reach consensus. The peers are the servers in the gossip member list.
+
+    ``followed``, if given, already tracks these servers, so that a request need not scan all members.
+    """
 
     def __init__(self, gossip: GossipClient, datacenter: str, views: Hub, followed: ServersByGossip | None = None) -> None:
         self._followed = followed
@@ -190,8 +204,11 @@ class RaftByGossip(RaftSource):
 
 
 class RaftByConsensus(RaftSource):
-    """The servers for a gateway that reaches consensus in another process. Consensus knows a new leader earlier than the views do.
-    The calls of ``held`` wait while consensus is replaced. ``fallback`` serves while the views use another server."""
+    """The leader and the peers for a gateway whose consensus runs in another process. Consensus learns of a new leader before the views.
+
+    Calls on ``held`` wait while the consensus process is being replaced. ``fallback`` is used while the views are connected to another
+    server.
+    """
 
     def __init__(self, consensus: ConsensusClient, views: Hub, held: ConsensusClient, fallback: RaftByGossip) -> None:
         self._held = held
@@ -218,7 +235,7 @@ class RaftByConsensus(RaftSource):
 
 
 class RaftInProcess(RaftSource):
-    """The servers for a gateway in the process of consensus."""
+    """The leader and the peers for a gateway in the same process as consensus."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -235,6 +252,6 @@ class RaftInProcess(RaftSource):
 
 
 def _reported_leader(views: Hub) -> Leader:
-    """Returns the leader from the last report of a server, unless that report is outdated."""
+    """Returns the leader from the last heartbeat of a server, unless that heartbeat is outdated."""
     contact = views.contact
     return Leader(contact.leader, contact.leader_address) if contact.known_leader or views.is_connected else Leader()

@@ -1,4 +1,7 @@
-"""The catalogs for a server's separate dns, gateway and local (docs/design/failover.md#a-servers-own-services)."""
+"""Lists the catalogs for a server's dns, gateway and local processes (docs/design/failover.md#a-servers-own-services).
+
+They prefer the server's own catalog, the *home*, and fall back to the other servers of the same cluster while it is down.
+"""
 
 from __future__ import annotations
 
@@ -32,16 +35,16 @@ class OwnCatalogFirst(Part):
         self._home_cluster = ""
         """The last cluster that the configured catalog named."""
         self._others: dict[tuple[str, str], Upstream] = {}
-        """By address and cluster."""
+        """The other servers, by address and cluster."""
 
     def follow(self, state: Home, service: str) -> None:
-        """Takes the state of the hub that ``service`` uses."""
+        """Connects this object to the failover state of the hub that ``service`` uses, and reports when that hub leaves its home."""
         self._state = state
         state.on_move = partial(_report_fallback, state, service)
 
     @property
     def ready(self) -> bool:
-        """False while only other servers have answered, so that a rolling update does not spread a wrong ``-catalog``."""
+        """False while only other servers have responded, so that a rolling update does not spread a wrong ``-catalog``."""
         return self._state.has_answered or not self._state.is_away
 
     async def run(self) -> None:
@@ -61,7 +64,7 @@ class OwnCatalogFirst(Part):
         return 0
 
     def _connect(self, address: str, cluster: str) -> Upstream:
-        """Each call names the cluster, because the address may get a new server before gossip shows that."""
+        """Connects to another server. Each call names the cluster, because the address may get a new server before gossip shows that."""
         return Upstream(address, AddressedChannel(self._connector.connect(address), lambda: cluster), partial(self._check_cluster, address))
 
     def _cluster(self) -> str:

@@ -1,6 +1,7 @@
-"""``translate_wan_addrs``: nodes and services of other datacenters have the address with the tag ``wan``, if they have one.
+"""Implements ``translate_wan_addrs``: nodes and services of other datacenters get their address tagged ``wan``, if they have one.
 
-Records are translated where they enter this process, in views and in results of prepared queries. So HTTP and DNS give the same addresses.
+Records are translated where they enter this process, in views and in the results of prepared queries. HTTP and DNS thus return the same
+addresses.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from rostra.common.role_clients.queries import Found, QueryClient
 
 
 def translating_queries(own: str) -> type[QueryClient]:
-    """Returns a client that translates what a query found in another datacenter than ``own``, also after a failover."""
+    """Returns a client class that translates the results of prepared queries from datacenters other than ``own``, including failovers."""
 
     class TranslatingQueries(QueryClient):
         async def execute(self, *arguments: Any, **options: Any) -> Result[Found]:
