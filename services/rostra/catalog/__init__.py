@@ -5,7 +5,7 @@ Data flows one way::
 
     servicers -> serving -> driver.command_writer -> consensus -> driver -> core -> store -> topics -> streams, blocking queries
 
-The state machine. Every version must apply a command alike, so these two are not divided by feature:
+The state machine. Every version must apply a command identically, so these two are not divided by feature:
 
 ``store``      the records and their indexes
 ``core``       applies commands to the store
@@ -31,7 +31,7 @@ One directory for each subject, with its gRPC service:
 ``queries``    prepared queries
 ``acl``        tokens, policies, roles and logins
 ``admission``  members, invitations and the secrets of the cluster
-``links``      links to and from other clusters
+``links``      read-only links to and from other clusters
 ``backup``     backup and restore
 ``console``    the data of the web console
 

@@ -1,4 +1,4 @@
-"""The catalog's metrics."""
+"""The catalog's Prometheus and Consul-compatible metrics, and the functions that update them."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ STATE: Final = ConsulMetrics({name: (MetricKind.GAUGE, what) for name, what in _
 
 
 def show_state(datacenter: str, store: Callable[[], Store | None], members: Callable[[], Iterable[Member] | None]) -> None:
-    """Counts records and members whenever the metrics are read. Each function returns None while it cannot know."""
+    """Makes the gauges count records and members whenever they are read. Each function returns None while its data is unavailable."""
 
     def records(table: str) -> int | None:
         return None if (found := store()) is None else len(getattr(found, table))
@@ -182,7 +182,7 @@ def write_applied(command: Command, seconds: float) -> None:
 
 
 def show_autopilot(state: AutopilotState | None, in_gossip: Iterable[Member] = ()) -> None:
-    """Shows the health of the servers. None: this server does not know it."""
+    """Sets the gauges for the servers' health. ``state`` is None if this server does not know it."""
     MISSING_VOTERS.set(math.nan if state is None else max(0, state.expected_voters(in_gossip) - sum(each.voter for each in state.servers)))
     AUTOPILOT.set("autopilot.healthy", math.nan if state is None else state.healthy * 1.0)
     AUTOPILOT.set("autopilot.failure_tolerance", math.nan if state is None else state.failure_tolerance)
@@ -192,7 +192,7 @@ show_autopilot(None)
 
 
 def count_tokens(by_auth_method: Mapping[str, int]) -> None:
-    """Shows how many tokens there are of each auth method."""
+    """Sets the number of tokens of each auth method."""
     TOKENS.clear()
     for auth_method, number in by_auth_method.items():
         if number:

@@ -1,4 +1,8 @@
-"""Builds the catalog role from its parts. The role opens no port: the process that runs the role serves its servicers."""
+"""Builds the catalog role from its parts, and runs their background tasks.
+
+The role opens no port; the process that runs it serves its gRPC servicers. While the catalog is *closed*, it refuses all requests. That
+happens if it lacks the ``acl`` block that other servers have, or if its state has diverged from the cluster's log.
+"""
 
 from __future__ import annotations
 
@@ -123,7 +127,7 @@ log = logging.getLogger("rostra.catalog")
 
 
 class BackupSettings(Struct, frozen=True):
-    """``to`` is a directory or ``s3://BUCKET/PREFIX``."""
+    """The settings for scheduled backups. ``to`` is a directory or ``s3://BUCKET/PREFIX``."""
 
     to: str
     interval_s: float
@@ -133,10 +137,10 @@ class BackupSettings(Struct, frozen=True):
 
 
 class CatalogSettings(Struct, frozen=True, kw_only=True):
-    """How a catalog works. Without ``access`` there is no access control, and without ``audit`` no audit log."""
+    """The catalog's settings. Without ``access`` there are no ACLs, and without ``audit`` no audit log."""
 
     observer: bool = False
-    """Only serves reads: it hands over no snapshots and does no work for the leader."""
+    """Whether this catalog only serves reads: it takes no snapshots and does none of the leader's work."""
     has_remote_consensus: bool = False
     """Whether consensus is reached over the network, so that the two roles can have different network faults."""
     restores_jump: bool = False
@@ -148,32 +152,32 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     """Raft's heartbeat interval."""
     session_ttl_min_s: float = 10.0
     session_ttl_multiplier: int = 2
-    """A session ends after this many times its time to live."""
+    """A session expires after this multiple of its TTL."""
     agentless: AgentlessSettings = field(default_factory=AgentlessSettings)
     access: AccessSettings | None = None
     audit: AuditSettings | None = None
     admission: AdmissionSettings | None = None
-    """None: this is no server of a secure cluster."""
+    """None unless this is a server of a secure cluster."""
     secrets: SecretsSettings | None = None
-    """Only with ``admission``."""
+    """Set only together with ``admission``."""
     load_dialler: Callable[[], Dialler] | None = None
-    """Returns the dialler for links to other clusters. Only with ``admission``."""
+    """Returns the dialler for links to other clusters. Set only together with ``admission``."""
     max_outgoing_links: int = MAX_OUTGOING_LINKS
     first_backup: FirstBackup | None = None
     """A file that is restored before the catalog serves, and is then deleted."""
     backups: BackupSettings | None = None
-    """None: this server makes no scheduled backups."""
+    """None if this server makes no scheduled backups."""
     seal_to: str = ""
-    """The setting ``backup.seal_to``. It also holds for backups that are saved manually."""
+    """The public key to which backups are encrypted (``backup.seal_to``). It also applies to backups that are saved manually."""
     validates_key_names: bool = False
     value_bytes: Callable[[], int] = lambda: SMALL_VALUE_BYTES
-    """Returns the size of the largest value of a key that this server proposes."""
+    """Returns the maximum size of a KV value that this server proposes."""
     node_enforces: bool = False
-    """At the start, the gossip role of this node has access control on."""
+    """Whether this node's gossip role enforced ACLs at startup."""
 
 
 class CatalogRole:
-    """The catalog role. While consensus is unreachable, it still answers stale reads."""
+    """The catalog role. While consensus is unreachable, it still serves stale reads."""
 
     name = "catalog"
 
@@ -187,7 +191,10 @@ class CatalogRole:
         rng: random.Random | None = None,
         hint: HintReader | None = None,
     ) -> None:
-        """``connect_elsewhere`` makes a channel to another server from its address and datacenter. ``hint`` is that of consensus."""
+        """``connect_elsewhere`` opens a channel to another server, given its address and datacenter.
+
+        ``hint`` reads the shared-memory change counter of a consensus process on this host.
+        """
         self._identity = identity
         self._consensus = consensus.on_behalf_of(identity, self.name)
         self._gossip = gossip
@@ -195,7 +202,7 @@ class CatalogRole:
         self._connect = connect_elsewhere
         self._rng = rng or random.Random()
         self._disagreement = ""
-        """Why the catalog is closed although its state is right: it lacks the acl block."""
+        """Why the catalog is closed although its state is correct (it lacks the ``acl`` block), or an empty string."""
         self._has_diverged = False
         self._build_state_machine(hint)
         self._build_cluster()
@@ -325,7 +332,7 @@ class CatalogRole:
         self.session_renewals = SessionRenewals(self.session_expiry, parts.leader)
 
     def _build_access(self) -> None:
-        """With access control, its service and the leader's work. Without it, the check that no other server enforces it."""
+        """Builds the parts for admission and ACLs. Without ACLs, builds the check that no other server enforces them."""
         parts, access = self._parts, self._settings.access
         self.access_leader: AccessLeader | None = None
         self.acl_servicer: AclServicer | None = None
@@ -391,7 +398,7 @@ class CatalogRole:
 
     @property
     def is_new(self) -> bool:
-        """Whether this server has started from ``cluster.json``, and has not seen the first tokens of its cluster yet."""
+        """Whether this server started from ``cluster.json``, and has not yet seen the initial tokens of its cluster."""
         return self.access_leader is not None and self.access_leader.awaits_invitations
 
     @property
@@ -457,7 +464,7 @@ class CatalogRole:
             forget()
 
     async def stop(self) -> None:
-        """Ends elections and watch streams with ``NotReady``, so that their clients connect to another server."""
+        """Closes elections and watch streams with ``NotReady``, so that their clients connect to another server."""
         await self.sessions_servicer.stop()
         self.stream_servicer.end_watches(NotReady("the catalog stops"))
         await asyncio.sleep(0)
@@ -465,7 +472,7 @@ class CatalogRole:
         await self._parts.leader.close()
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
-        """The ``catalog`` group of ``rostra info``, and the current leader under Consul's names."""
+        """Returns the ``catalog`` group of ``rostra info``, and the current leader under Consul's names."""
         store, current = self.driver.state.store, self.leadership.current
         return {
             "consul": {"leader": str(current.is_leader).lower(), "leader_addr": current.leader_address},
@@ -521,7 +528,7 @@ class CatalogRole:
         if settings is None:
             await announcing(lambda: None)
             return
-        from rostra.catalog.backup.schedule import BackupSchedule  # only a server with backups pays for it
+        from rostra.catalog.backup.schedule import BackupSchedule  # imported only on servers with backups
 
         schedule = BackupSchedule(
             self._parts, settings.to, settings.interval_s, settings.keep, keep_daily=settings.keep_daily, data_dir=settings.data_dir
@@ -533,7 +540,7 @@ class CatalogRole:
             await announcing(lambda: schedule.report)
 
     def _restored_cluster(self) -> str:
-        """The ID of the lost secure cluster whose members this one has restored last; empty if there is none."""
+        """Returns the ID of the lost secure cluster whose members were last restored into this one, or an empty string."""
         secrets = self.driver.state.store.access.cluster_secrets
         return secrets.ancestors[-1] if secrets is not None and secrets.ancestors else ""
 
@@ -571,7 +578,7 @@ class CatalogRole:
         self._close()
 
     def _follow_divergence(self) -> None:
-        """Closes the catalog while its state has entries that the cluster has lost. A restart of consensus alone does not open it."""
+        """Closes the catalog while its state has entries that the cluster has lost. A restart of consensus alone does not reopen it."""
         current = self.leadership.current
         is_confirmed = bool(current.leader) and self.driver.attached
         has_diverged = current.has_diverged or (self._has_diverged and not is_confirmed)

@@ -1,12 +1,12 @@
-"""The records of access control: tokens, policies, roles, auth methods and binding rules.
+"""The ACL records: tokens, policies, roles, auth methods and binding rules.
 
-``servicer``              AclService; ``lists`` has its lists in pages
-``writes``                makes a command from a client's record; ``first_token`` checks a bootstrap; pure
-``read_only``             the built-in policy that may read everything, pure
-``logins``                verifies credentials
-``leader``                begins access control, and removes expired tokens; ``expired_tokens`` says when, pure
+``servicer``              AclService; ``lists`` builds its paged lists
+``writes``                turns a client's record into a command; ``first_token`` validates an ACL bootstrap (no I/O)
+``read_only``             the built-in policy that may read everything (no I/O)
+``logins``                verifies the credentials presented to auth methods
+``leader``                creates the built-in records, and removes expired tokens; ``expired_tokens`` decides when (no I/O)
 ``primary``               forwards writes to the primary datacenter
-``replica``               copies policies, roles and tokens from the primary datacenter; ``copies`` compares them, pure
-``copy_age``              how old the copies are, and whether that is a trouble; pure
-``replication_servicer``  AclReplicationService: what other datacenters copy, and how the copies here are
+``replica``               replicates policies, roles and tokens from the primary datacenter; ``copies`` computes the differences (no I/O)
+``copy_age``              tracks how old the replicated records are, and whether they are stale (no I/O)
+``replication_servicer``  AclReplicationService: serves the records to other datacenters, and reports the replication status here
 """

@@ -1,6 +1,7 @@
-"""Compares the policies, roles and tokens of a secondary datacenter with those of the primary one. Pure.
+"""Computes the commands with which a secondary datacenter replicates the primary's policies, roles and tokens. No I/O.
 
-Records that were made here are never removed, unless a copy has the same ID, name or secret.
+A *copy* is a replicated record, and has the primary's name in ``origin``. Records that were created locally are never removed, unless a
+copy has the same ID, name or secret.
 """
 
 from __future__ import annotations
@@ -15,26 +16,28 @@ from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Acces
 from rostra.errors import Conflict
 
 COPIED: Final = (AccessKind.POLICY, AccessKind.ROLE, AccessKind.TOKEN)
-"""In the order in which they are written: each may link to the ones before."""
+"""The replicated kinds, in the order in which they are written. Each may refer to the earlier ones."""
 BUILT_IN: Final = frozenset({MANAGEMENT_POLICY, ANONYMOUS_TOKEN})
-"""The read-only policy has the same ID as the anonymous token."""
+"""The IDs of the built-in records. The read-only policy has the same ID as the anonymous token."""
 
 
 def for_level_4(record: Copied) -> Copied:
-    """The record as servers of version 0.4 can store it."""
+    """Returns the record in a form that servers of version 0.4 (command level 4) can store."""
     return replace(record, account="") if isinstance(record, Token) else record
 
 
 def for_level_2(record: Copied) -> Copied:
-    """The record as servers of version 0.2 can store it, with the same permissions. A copy that they refuse would hold up all later
-    changes, also the removal of a token."""
+    """Returns the record in a form that servers of version 0.2 (command level 2) can store, with the same permissions.
+
+    A copy that they refused would block all later changes, including the removal of a token.
+    """
     if isinstance(record, Policy):
         return replace(record, name=record.name.replace("/", "_"))
     return replace(record, name="", account="") if isinstance(record, Token) else record
 
 
 def to_write(tables: AccessTables, received: Iterable[Copied], primary: str) -> Iterator[SetAccess]:
-    """The commands that store those of the received records that are new or different."""
+    """Yields the commands that store the received records that are new or changed."""
     for record in received:
         old = tables.find(kind_of(record), access_key(record))
         copy = replace(record, create_index=0, modify_index=0, origin=primary)
@@ -43,7 +46,7 @@ def to_write(tables: AccessTables, received: Iterable[Copied], primary: str) -> 
 
 
 def to_remove(tables: AccessTables, removed: Iterable[tuple[AccessKind, str]]) -> Iterator[RemoveAccess]:
-    """The commands that remove these records, if they are copies."""
+    """Yields the commands that remove these records, if they are copies."""
     for kind, key in removed:
         old = tables.by_kind[kind].get(key)
         if old is not None and old.origin and key not in BUILT_IN:
@@ -51,8 +54,10 @@ def to_remove(tables: AccessTables, removed: Iterable[tuple[AccessKind, str]]) -
 
 
 def missing(tables: AccessTables, received: Mapping[AccessKind, Set[str]], *, tokens: bool) -> list[tuple[AccessKind, str]]:
-    """The records that the primary datacenter does not have. ``received`` has the keys of all its records. Raises ``Conflict`` if it
-    has not even the built-in ones: such a response must not remove anything."""
+    """Returns the local records that the primary datacenter does not have. ``received`` has the keys of all its records.
+
+    Raises ``Conflict`` if even the built-in records are missing, because such a response must not remove anything.
+    """
     if MANAGEMENT_POLICY not in received[AccessKind.POLICY] or (tokens and ANONYMOUS_TOKEN not in received[AccessKind.TOKEN]):
         raise Conflict("the primary datacenter has sent no built-in records: its access control has not begun")
     return [(kind, key) for kind in COPIED for key, _ in tables.by_kind[kind].items() if key not in received[kind]]

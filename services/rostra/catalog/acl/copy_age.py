@@ -1,7 +1,7 @@
-"""How old this datacenter's copies of access control are, as far as one server knows. Pure.
+"""Tracks how old a secondary datacenter's replicated ACL records are, as far as one server knows. The module performs no I/O.
 
-A *proof* is a moment at which the copies were equal to a state that the leader of the primary datacenter had confirmed. Only the age of the
-last proof decides whether the copies are stale, so every cause is noticed.
+A *proof* is a moment at which these copies equalled a state that the primary datacenter's leader had confirmed. Only the age of the last
+proof decides whether the copies are stale, so staleness is detected whatever its cause.
 """
 
 from __future__ import annotations
@@ -9,27 +9,27 @@ from __future__ import annotations
 from typing import Final
 
 FRESH_S: Final = 20.0
-"""How long a proof holds. A primary datacenter of version 0.4 sends one every 10 s, and an election on either side may delay it."""
+"""How long a proof stays valid. A primary datacenter of version 0.4 sends one every 10 s, and an election on either side may delay it."""
 FIRST_PROOF_S: Final = 5.0
-"""How long a server that has just started may be without any proof. So a normal start logs no trouble."""
+"""How long a server that has just started may be without a proof, so that a normal start reports no problem."""
 
 
 class CopyAge:
-    """The age of the last proof. Times are of one monotonic clock."""
+    """The age of the last proof. All times are on the same monotonic clock."""
 
     def __init__(self, now: float) -> None:
         self._proven_at: float | None = None
-        """When the last proof was made. None: this process knows of none."""
+        """The time of the last proof, or None if this process knows of none."""
         self._stale_at = now + FIRST_PROOF_S
-        """From when the copies are stale, unless a proof comes."""
+        """The time at which the copies become stale, unless a new proof arrives."""
 
     def proven(self, at: float) -> None:
-        """Takes a proof, which may be older than the last one."""
+        """Records a proof. One that is older than the last is ignored."""
         if self._proven_at is None or at > self._proven_at:
             self._proven_at, self._stale_at = at, at + FRESH_S
 
     def failed(self, now: float) -> None:
-        """Takes a failure of copying. It ends the wait for a first proof, because the stored copies may have any age."""
+        """Records a replication failure. Without any proof so far, the copies become stale now, because they may have any age."""
         if self._proven_at is None:
             self._stale_at = min(self._stale_at, now)
 

@@ -1,7 +1,8 @@
-"""Decides which expired tokens the leader removes. Pure.
+"""Decides up to which date the leader may remove expired tokens. The module performs no I/O.
 
-A token is refused from its date on, by the wall clock, and works again if that clock was wrong. A removal cannot be undone. So it needs a
-second witness: the time of the log, which no step of a clock moves, or the wall clock itself a while ago.
+An expired token is refused according to the wall clock, and works again if that clock was wrong. But a removal cannot be undone, so it
+needs a second source to confirm the date. That is either the log's time, which is immune to clock steps, or the wall clock's own reading
+from a while ago.
 """
 
 from __future__ import annotations
@@ -9,9 +10,9 @@ from __future__ import annotations
 from typing import Final
 
 CONFIRM_S: Final = 600.0
-"""A wall clock that is ahead for less than this destroys no token."""
+"""How long a wall-clock reading must stand to be confirmed. A clock that is ahead for less than this destroys no token."""
 AGREE_NS: Final = 60 * 10**9
-"""The time of the log is a witness only this close to the wall clock. Further away, it may be wrong too."""
+"""The log's time confirms the wall clock only if it is this close. Otherwise it may be wrong too."""
 
 
 class RemovalDate:
@@ -20,13 +21,15 @@ class RemovalDate:
     def __init__(self) -> None:
         self._confirmed_ns = 0
         self._log_lead_ns: int | None = None
+        """The offset of the log's time from the monotonic clock."""
         self._waiting: tuple[int, float] | None = None
+        """A wall-clock reading that is not confirmed yet, and the monotonic time at which it was taken."""
 
     def at(self, wall_ns: int, log_time_ns: int, now: float) -> int:
-        """``log_time_ns`` is the time of the last entry, and ``now`` is monotonic."""
+        """Returns the confirmed date in Unix nanoseconds. ``log_time_ns`` is the time of the last log entry, and ``now`` is monotonic."""
         now_ns = round(now * 1e9)
         if self._log_lead_ns is None or self._log_lead_ns < log_time_ns - now_ns:
-            self._log_lead_ns = log_time_ns - now_ns  # the time runs on between entries
+            self._log_lead_ns = log_time_ns - now_ns  # the log's time keeps running between entries
         claimed_ns, since = self._waiting or (wall_ns, now)
         claimed_ns = min(claimed_ns, wall_ns)
         if now - since >= CONFIRM_S:

@@ -1,4 +1,8 @@
-"""The first tokens of a cluster, and the checks around a bootstrap, which needs no token. No error repeats a secret. Pure."""
+"""Creates a cluster's initial tokens, and validates an ACL bootstrap, which needs no token. The module performs no I/O.
+
+After the first bootstrap, another one requires a *reset file* on the leader that contains the current reset index. No error message
+includes a secret.
+"""
 
 from __future__ import annotations
 
@@ -16,20 +20,21 @@ from rostra.common.model.access_rules import is_uuid
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 
 REPEAT_NS: Final = 30 * 10**9
-"""How long a repeated bootstrap returns its token: three times the time limit of a client. For so long, the request ID is as good as the
-secret."""
+"""How long a retried bootstrap returns its token: three times a client's timeout. Until then, the request ID is as good as the secret."""
 FIRST_RESET_INDEX: Final = 1
-"""Of a cluster that admits its nodes, until it has made a management token."""
+"""The reset index of a secure cluster until its first management token is created."""
 
 
 def has_begun(store: Store) -> bool:
-    """Whether a management token was ever made. The record of that outlives the token."""
+    """Whether a management token was ever created. The record of that outlives the token."""
     return store.access.bootstraps.get(ONLY) is not None
 
 
 def next_first_token(store: Store, first: FirstTokens, accessor_id: str, now_ns: int) -> SetAccess | BeginAccess | None:
-    """The command that creates the next of the first tokens; None if that is over. The management token comes last: so nobody can delete
-    an invitation before the log says that they were all made."""
+    """Returns the command that creates the next initial token, or None if all exist.
+
+    The management token comes last, so that nobody can delete an invitation before the log records that all were created.
+    """
     if has_begun(store) or not first.management:
         return None
     for secret, kind in ((first.server_invitation, "servers"), (first.client_invitation, "clients")):
@@ -40,7 +45,7 @@ def next_first_token(store: Store, first: FirstTokens, accessor_id: str, now_ns:
 
 
 def check_closed(store: Store, reset_index: int) -> None:
-    """In a cluster that admits its nodes, the first bootstrap needs the reset file too."""
+    """Raises ``PermissionDenied`` for a first bootstrap without the reset file. A secure cluster requires that file even then."""
     if not has_begun(store) and reset_index != FIRST_RESET_INDEX:
         raise PermissionDenied(f"Permission denied: ACL bootstrap no longer allowed (reset index: {FIRST_RESET_INDEX})")
 
@@ -62,7 +67,7 @@ def check_first_token(store: Store, wish: Token, reset_index: int) -> None:
 
 
 def made_token(store: Store, wish: Token, since_ns: int = 0) -> Token:
-    """The token that this bootstrap has made at ``since_ns`` or later. If there is none, the request is refused like any late bootstrap."""
+    """Returns the token that this bootstrap created at ``since_ns`` or later. If there is none, refuses it like any late bootstrap."""
     made = store.access.tokens.get(wish.accessor_id)
     if made is not None and made.create_time_ns >= since_ns:
         return made

@@ -1,5 +1,6 @@
-"""What the leader does for access control: it creates the built-in records, the first tokens and the configured management token, removes
-expired tokens, and performs a bootstrap
+"""The leader's ACL duties: creating the built-in records and the initial tokens, removing expired tokens, and ACL bootstrap.
+
+The initial tokens include the configured management token. A second bootstrap needs a reset file
 (https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters#reset-the-acl-system).
 """
 
@@ -28,13 +29,13 @@ TRY_AGAIN_S: Final = 1.0
 """Pause after a write failed, and shortest time between two removals of expired tokens."""
 LONGEST_SLEEP_S: Final = 3600.0
 LOOK_S: Final = 60.0
-"""The clock may be set while the leader waits for the next token to expire."""
+"""The longest sleep until the next token expires, because the clock may be set meanwhile."""
 MAX_REMOVALS: Final = 256
-"""Expired tokens that are removed in one step."""
+"""The most expired tokens that are removed in one step."""
 
 
 class AccessLeader:
-    """Works while this server leads."""
+    """Performs these duties while this server is the leader."""
 
     def __init__(self, parts: CatalogParts, settings: AccessSettings, clock_ns: Callable[[], int] = time.time_ns) -> None:
         self._driver = parts.driver
@@ -48,13 +49,15 @@ class AccessLeader:
 
     @property
     def awaits_invitations(self) -> bool:
-        """Whether the invitations of ``cluster.json`` may be still to come."""
+        """Whether the invitations in ``cluster.json`` may not have been stored yet."""
         first = self._settings.first_tokens
         return first is not None and bool(first.server_invitation) and not has_begun(self._driver.state.store)
 
     async def bootstrap(self, token: Token, request_id: bytes) -> None:
-        """Creates the first management token, or another one if the reset file permits it. Then removes the file. The state must be
-        fresh: what it refuses is not proposed."""
+        """Creates the first management token, or another one if the reset file permits it, and then removes that file.
+
+        The caller must ensure that the state is fresh, because a request that it refuses is never proposed.
+        """
         reset_index = await on_disk(self._read_reset_file)
         if request_id not in self._driver.state.results:
             if self._settings.first_tokens is not None:
@@ -91,7 +94,7 @@ class AccessLeader:
             forget()
 
     async def _step(self) -> float:
-        """Does what is due. Returns the seconds until the next step."""
+        """Creates missing records and removes expired tokens. Returns the seconds until the next step."""
         term = self._leadership.current.term
         try:
             await self._reads.wait_until_fresh(Consistency.DEFAULT)
@@ -111,14 +114,14 @@ class AccessLeader:
         return min(max((tokens.next_expiration_ns - date_ns) / 1e9, TRY_AGAIN_S), LOOK_S)
 
     async def _remove(self, accessor_ids: Sequence[str], term: int) -> None:
-        """Names each token, because ``ExpireTokens`` would judge by the time of the log, which may be ahead."""
+        """Removes the tokens one by one. ``ExpireTokens`` is not used, because it decides by the log's time, which may be ahead."""
         writes = (self._writes.write(RemoveAccess(AccessKind.TOKEN, each), only_in_term=term) for each in accessor_ids)
         for outcome in await asyncio.gather(*writes, return_exceptions=True):
             if isinstance(outcome, BaseException):
                 raise outcome
 
     def _beginning(self) -> BeginAccess | SetAccess | None:
-        """The next command that creates what is missing, or None."""
+        """Returns the next command that creates a missing built-in record or initial token, or None."""
         store, secret, first = self._driver.state.store, self._settings.initial_management, self._settings.first_tokens
         access = store.access
         if first is not None and (command := next_first_token(store, first, str(uuid.uuid4()), self._clock_ns())) is not None:
@@ -133,7 +136,7 @@ class AccessLeader:
             await self._driver.publications.changed((ACCESS_TOPIC,))
 
     def _read_reset_file(self) -> int:
-        """The reset index in the file; 0 if there is no file, or no number in it."""
+        """Returns the reset index in the file, or 0 if there is no file or it has no number."""
         if self._settings.reset_file is None:
             return 0
         try:

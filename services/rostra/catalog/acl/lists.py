@@ -1,4 +1,4 @@
-"""Lists of the records of access control, in pages. There can be 100,000 tokens, which take seconds to encode."""
+"""Filters ACL records and returns them in pages. There can be 100,000 tokens, which take seconds to encode."""
 
 from __future__ import annotations
 
@@ -24,8 +24,10 @@ Test = Callable[[AccessRecord], bool]
 
 
 class Filters(Struct, frozen=True):
-    """Selects records by what they link to: the ID of a policy or role, the name of an auth method, or that of a service identity.
-    ``expression`` and ``invitations`` may be set besides."""
+    """Selects records by what they refer to: the ID of a policy or role, or the name of an auth method or service identity.
+
+    At most one of these may be set. ``expression`` and ``invitations`` can be combined with it.
+    """
 
     policy: str = ""
     role: str = ""
@@ -35,7 +37,7 @@ class Filters(Struct, frozen=True):
     invitations: bool = False
 
     def test(self, kind: AccessKind) -> Test:
-        """Whether a record of that kind, as answers show it, is selected. Raises ``BadRequest`` for contradictory or invalid filters."""
+        """Returns a function that selects records of this kind, in the form that responses have. Raises ``BadRequest`` for bad filters."""
         if sum(map(bool, (self.policy, self.role, self.auth_method, self.service))) > 1:
             raise BadRequest("can only filter by one of policy, role, or methodName at a time", field="policy")
         expression = compile_filter(self.expression, ACCESS[kind]) if self.expression else None
@@ -66,8 +68,11 @@ async def list_page(
     paged: bool = False,
     secrets: bool = False,
 ) -> tuple[Sequence[acl_pb2.AclRecord], str]:
-    """The records behind the key ``after``, in order of key, tokens with their secrets only with ``secrets``. ``show`` blanks what the
-    caller may not see. With ``paged``, only as many as fit into a page, and the last key if there are more."""
+    """Returns the matching records after the key ``after``, in key order, and the key at which the next page starts, if any.
+
+    Tokens include their secrets only with ``secrets``. ``show`` redacts what the caller may not see. With ``paged``, the result is limited
+    to one page.
+    """
     table: AccessTable[AccessRecord] = tables.by_kind[kind]
     built_in = read_only.unstored(tables) if kind is AccessKind.POLICY else None
 
@@ -83,7 +88,7 @@ async def list_page(
 
 
 def _behind(table: AccessTable[AccessRecord], after: str, built_in: Policy | None) -> Sequence[tuple[str, AccessRecord]]:
-    """The next records. ``built_in`` is one that is not in the table."""
+    """Returns the next chunk of records after the key. ``built_in`` is merged in, because it is not stored in the table."""
     chunk = table.behind(after, CHUNK)
     if built_in is None or built_in.id <= after:
         return chunk

@@ -1,5 +1,8 @@
-"""In a secondary datacenter, forwards writes of policies, roles and global tokens to the primary one, which the secondary one copies
-(``replica``). Records that were made here before are changed here."""
+"""Forwards a secondary datacenter's writes of policies, roles and global tokens to the primary datacenter.
+
+The result then comes back through replication (``replica``). A replicated record is a *copy*, and has the primary's name in ``origin``.
+Records that were created in this datacenter earlier are still changed here.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ from rostra.errors import UNKNOWN_TOKEN, BadRequest, Conflict, PermissionDenied
 from rostra.v1 import acl_pb2
 
 ARRIVAL_S: Final = 1.0
-"""How long a forwarded write waits for its copy. So the next request to this datacenter usually finds what was written."""
+"""How long a forwarded write waits for its copy to arrive, so that the next request to this datacenter usually sees it."""
 GLOBAL_METHOD: Final = "Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter"
 
 
@@ -39,11 +42,11 @@ class PrimaryWrites:
         self._settings = settings
 
     async def forward(self, method: Callable[..., Any], request: Any, timeout_s: float | None) -> Any:
-        """The response of the primary datacenter, or None if the write belongs here."""
+        """Forwards the write, and returns the primary datacenter's response. Returns None if the write belongs to this datacenter."""
         settings = self._settings
         if settings is None:
             return None
-        if request.header.secondary:  # without this, two datacenters that call each other the primary one would forward without end
+        if request.header.secondary:  # two datacenters that name each other as primary would otherwise forward forever
             raise Conflict(f"{self._datacenters.own} is not the primary datacenter: its own settings name {settings.primary}")
         if not await self._belongs_there(request, settings):
             return None
@@ -70,7 +73,7 @@ class PrimaryWrites:
                         return create or await self._is_copy(AccessKind.ROLE, record.role.id)
                     case "token" if settings.copies_tokens:
                         return not record.token.local if create else await self._is_copy(AccessKind.TOKEN, record.token.accessor_id)
-                    case "auth_method" if record.auth_method.token_locality == "global":  # noqa: S105 (a place, not a secret)
+                    case "auth_method" if record.auth_method.token_locality == "global":  # noqa: S105 (a locality, not a secret)
                         raise BadRequest(GLOBAL_METHOD, field="TokenLocality")
                     case _:
                         return False
@@ -82,10 +85,10 @@ class PrimaryWrites:
             case acl_pb2.LogoutAclRequest():
                 return bool((await self._own_token()).origin)
             case _:
-                return settings.copies_tokens  # the first management token
+                return settings.copies_tokens  # an ACL bootstrap
 
     async def _own_token(self) -> Token:
-        """Returns the caller's token. Refuses an unknown one, so that a copy that arrives later is not taken for a local token."""
+        """Returns the caller's token. Refuses an unknown one, so that a copy that arrives later is not mistaken for a local token."""
         secret_digest = digest(TOKEN.get())
         if self._tables.tokens.find(secret_digest) is None:
             await self._reads.wait(Consistency.DEFAULT)
@@ -94,11 +97,11 @@ class PrimaryWrites:
         return token
 
     async def _is_copy(self, kind: AccessKind, record_id: str) -> bool:
-        """Whether the record is one of the primary datacenter. An unknown one may be new there."""
+        """Whether the record belongs to the primary datacenter. An unknown record counts too, because it may be new there."""
         if self._tables.find(kind, record_id) is None:  # it may also be new in this datacenter
             await self._reads.wait(Consistency.DEFAULT)
         record = self._tables.by_kind[kind].get(record_id.lower())
-        if record is None and kind is AccessKind.TOKEN:  # only a datacenter that has the token can tell that this is its secret
+        if record is None and kind is AccessKind.TOKEN:  # only a datacenter that has the token can recognise this as its secret
             record = self._tables.tokens.find(digest(record_id))
         return record is None or bool(record.origin)
 
@@ -119,8 +122,11 @@ class PrimaryWrites:
 
 
 def as_forwarded(request: Any) -> Any:
-    """A copy of the request for another datacenter. A bootstrap or login gets another request ID, the same one for each attempt: a server
-    of version 0.2 would return any token that the caller's ID has made."""
+    """Returns a copy of the request for another datacenter.
+
+    A bootstrap or login gets a derived request ID, which is the same for each attempt. With the caller's own ID, a server of version 0.2
+    would return any token that this ID has created.
+    """
     forwarded = type(request)()
     forwarded.CopyFrom(request)
     if (request_id := request.header.request_id) and isinstance(request, acl_pb2.BootstrapAclRequest | acl_pb2.LoginAclRequest):
@@ -130,8 +136,10 @@ def as_forwarded(request: Any) -> Any:
 
 
 def in_primary(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:
-    """Decorates a method of a servicer that has ``primary``, below ``in_any_datacenter``: forwards the writes that belong to the primary
-    datacenter. ``stub`` is the generated stub class of the service."""
+    """Returns a decorator that forwards a servicer method's writes to the primary datacenter, if they belong there.
+
+    Apply it below ``in_any_datacenter``, in a servicer with the attribute ``primary``. ``stub`` is the service's generated stub class.
+    """
 
     def decorate(method: UnaryMethod) -> UnaryMethod:
         name = method.__name__

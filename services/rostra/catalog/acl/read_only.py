@@ -1,7 +1,7 @@
-"""The built-in policy ``builtin/global-read-only``. Pure.
+"""The built-in policy ``builtin/global-read-only``. The module performs no I/O.
 
-Version 0.2 cannot handle its name, so to store it raises the level of the cluster, and ends the way back. It is therefore shown from the
-beginning, but stored only when a write needs it.
+Version 0.2 cannot handle its name, so storing it raises the cluster's command level, and makes a downgrade to that version impossible. The
+policy is therefore always shown, but stored only once a write needs it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ session_prefix "" { policy = "read" }
 
 
 def unstored(tables: AccessTables) -> Policy | None:
-    """The policy while it is only shown. It is as old as the management policy."""
+    """Returns the policy if it is shown but not stored yet, and otherwise None. It has the management policy's creation index."""
     first = tables.policies.get(MANAGEMENT_POLICY)
     if first is None or READ_ONLY_POLICY in tables.policies:
         return None
@@ -40,7 +40,7 @@ def unstored(tables: AccessTables) -> Policy | None:
 
 
 def is_meant(policy_id: str, name: str) -> bool:
-    """Whether a link or a search means the policy. The ID counts if both are given."""
+    """Whether this ID or name refers to the policy. If both are given, the ID decides."""
     return policy_id == READ_ONLY_POLICY if policy_id else name.lower() == NAME
 
 
@@ -58,7 +58,7 @@ def is_needed_by(record: AccessRecord) -> bool:
 
 
 def check_policy(tables: AccessTables, policy: Policy) -> None:
-    """The built-in policy may only get another name and description, and no other policy a name like its own."""
+    """Raises ``BadRequest`` if a write changes the built-in policy's rules or datacenters, or gives another policy its prefix."""
     if policy.id != READ_ONLY_POLICY:
         if policy.name.lower().startswith(PREFIX):
             raise BadRequest(f'Invalid Policy: names that begin with "{PREFIX}" are reserved', field="Name")

@@ -1,8 +1,10 @@
-"""Copies policies, roles and tokens from the primary datacenter, while this server leads
-(https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters).
+"""Replicates policies, roles and tokens from the primary datacenter, while this server is the leader.
 
-Nothing is removed before all records of the primary datacenter have arrived. While it cannot be reached, the copies stay as they are.
-``copy_age`` decides when that is a trouble.
+See https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters. Nothing is removed before all of the primary's
+records have arrived. While it is unreachable, the local *copies* stay as they are.
+
+A *proof* is a confirmation that the copies are complete. ``copy_age`` decides when the last one is too old, which is then reported as a
+trouble (a persistent problem that ``rostra status`` shows).
 """
 
 from __future__ import annotations
@@ -43,15 +45,15 @@ log = logging.getLogger("rostra.catalog")
 
 TROUBLE: Final = "copies_stale"
 TRY_AGAIN_S: Final = 2.0
-"""Pause after a refusal. If only the server is lost, the next one is asked sooner."""
+"""The pause after a refusal. If a server is merely unreachable, the next one is tried sooner."""
 SILENCE_S: Final = 30.0
-"""The primary datacenter sends something at least every 10 seconds."""
+"""The timeout for the next message. The primary datacenter sends one at least every 10 seconds."""
 LOOK_S: Final = 2.0
-"""Interval at which a server judges the age of the copies. A follower asks its leader for it."""
+"""How often a server checks the age of the copies. A follower gets it from its leader."""
 
 
 class AccessReplica:
-    """Makes the copies while this server leads. Every server reports a trouble while they are stale, so that it outlasts a leader."""
+    """Replicates while this server is the leader. Every server reports stale copies, so that the report survives a change of leader."""
 
     def __init__(self, parts: CatalogParts, settings: ReplicaSettings, clock_ns: Callable[[], int] = time.time_ns) -> None:
         self._status = Replication(primary=settings.primary, has_tokens=settings.copies_tokens)
@@ -71,7 +73,7 @@ class AccessReplica:
 
     @property
     def status(self) -> Replication:
-        """How the copies are. A new leader begins with what the last one told it."""
+        """The replication status. A new leader starts with the status that it last received from the previous one."""
         age_s = self._age.age_s(_now())
         return replace(self._status, success_age_ms=0 if age_s is None else milliseconds(age_s))
 
@@ -85,17 +87,17 @@ class AccessReplica:
     async def _watch_age(self) -> None:
         while True:
             if not self._leader.is_here:
-                with contextlib.suppress(RostraError):  # without a response, the last proof grows old
+                with contextlib.suppress(RostraError):  # without a response, the last proof ages
                     self._learn(await AccessReplicationClient(await self._leader.get()).status(LOOK_S))
             self._judge()
             await asyncio.sleep(LOOK_S)
 
     def _learn(self, told: Replication) -> None:
-        """Takes the status of the leader."""
-        if self._leader.is_here:  # since the question was sent
+        """Adopts the status that the leader has reported."""
+        if self._leader.is_here:  # this server has become the leader since the request was sent
             return
         if told.last_success_ns:
-            age_s = told.success_age_ms / 1000 or (self._clock_ns() - told.last_success_ns) / 1e9  # 0.4 tells only the date
+            age_s = told.success_age_ms / 1000 or (self._clock_ns() - told.last_success_ns) / 1e9  # version 0.4 sends only the date
             self._age.proven(_now() - max(0.0, age_s))
             self._status = replace(self._status, index=told.index, last_success_ns=told.last_success_ns)
         if told.error:
@@ -129,7 +131,7 @@ class AccessReplica:
             forget()
 
     def _failed(self, error: RostraError) -> None:
-        """Logs the first failure, and each new refusal. While no server answers, the text changes with each attempt."""
+        """Records a failure. Logs only the first one and each new refusal, because errors of unreachable servers differ in each attempt."""
         if not self._status.error or (str(error) != self._status.error and not isinstance(error, Unavailable)):
             log.warning("access control cannot be copied", extra={"datacenter": self._settings.primary, "reason": str(error)})
         self._status = replace(self._status, last_error_ns=self._clock_ns(), error=str(error))
@@ -144,7 +146,7 @@ class AccessReplica:
         self._judge()
 
     async def _store(self, records: Sequence[Copied], term: int) -> None:
-        """Leaves out the fields that an older server here does not know. The next leader copies them."""
+        """Stores the records, without the fields that an older server in this datacenter does not know. The next leader copies those."""
         access, primary = self._driver.state.store.access, self._settings.primary
         for form in (records, map(for_level_4, records)):
             with suppress(Unsupported):
@@ -152,7 +154,7 @@ class AccessReplica:
         return await self._write(to_write(access, map(for_level_2, records), primary), term)
 
     async def _copy(self, term: int) -> None:
-        """Copies until this server no longer leads in this term, or a backup is restored here. Raises the error that prevents it."""
+        """Replicates until this server stops leading in this term, or a backup is restored here. Raises any error that prevents it."""
         await self._reads.wait_until_fresh(Consistency.DEFAULT)
         settings, store = self._settings, self._driver.state.store
         header = common_pb2.RequestHeader(datacenter=settings.primary)

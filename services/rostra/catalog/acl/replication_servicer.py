@@ -1,4 +1,4 @@
-"""AclReplicationService: what other datacenters copy from this one, and how the copies of this one are."""
+"""AclReplicationService: streams ACL records to secondary datacenters, and reports this datacenter's own replication status."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ from rostra.v1 import acl_pb2, acl_replication_pb2, acl_replication_pb2_grpc
 
 HEARTBEAT_S: Final = 5.0
 CONFIRM_S: Final = 3.0
-"""How long an open stream waits for the leader. Then it ends, and the other datacenter may find a better server."""
+"""How long an open stream waits for the leader. It then closes, so that the other datacenter can try a better server."""
 PAUSE_S: Final = 0.02
 SHARE: Final = 5
-"""After a round, there is a pause of this many times its duration, because a round looks at all tokens."""
+"""The pause after a round of changes, as a multiple of the round's duration, because each round scans all tokens."""
 MAX_PAUSE_S: Final = 1.0
-"""A round also lasts long if the receiver or the network hangs. That must not hold back the next deletion."""
+"""The upper limit of that pause. A slow receiver or network also lengthens a round, and must not delay the next deletion."""
 
 Sent = dict[AccessKind, dict[str, int]]
-"""The modify index of each record that a stream has sent, by kind and key. After a restore, each changed record has another one."""
+"""The modify index of each record that a stream has sent, by kind and key. After a restore, each changed record has a different index."""
 
 
 class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationServiceServicer):
@@ -95,9 +95,9 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
         return self._state.topics.of(ACCESS_TOPIC)
 
     async def _changes(self, sent: Sent, level: int) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
-        """What is not as ``sent`` has it, in messages of the size of a page. Updates ``sent``."""
+        """Yields the changes since ``sent``, in messages of about one page each, and updates ``sent``."""
         tables = self._state.store.access
-        captured = [(kind, tables.by_kind[kind].capture()) for kind in sent]  # before the first await, so that they belong together
+        captured = [(kind, tables.by_kind[kind].capture()) for kind in sent]  # before the first await, so that the tables are consistent
         message, size = acl_replication_pb2.WatchAclRecordsResponse(), 0
         for kind, records in captured:
             before, sent[kind] = sent[kind], {}

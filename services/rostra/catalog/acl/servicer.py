@@ -1,6 +1,7 @@
-"""AclService: converts between proto and domain types.
+"""AclService: the gRPC methods for ACL records, logins, and the invitations and admitted nodes of a secure cluster.
 
-Bootstrap, logins and ``ResolveAclToken`` need no right, all else acl:read or acl:write.
+It checks permissions, converts between proto and domain types, and writes the audit log. Bootstrap, logins and ``ResolveAclToken`` need no
+permission. All other methods need acl:read or acl:write.
 """
 
 from __future__ import annotations
@@ -117,8 +118,10 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         )
 
     async def resolve(self, secret: str) -> ResolvedToken:
-        """The token with that secret. Raises ``PermissionDenied`` if it is unknown or has expired. A secret that is not known here may be
-        new, so the leader is asked before it is refused."""
+        """Returns the token with this secret. Raises ``PermissionDenied`` if it is unknown or has expired.
+
+        An unknown secret may be new, so this server catches up with the leader before refusing it.
+        """
         found = resolve(self._tables, secret, self._clock_ns())
         if found is None:
             await self._reads.wait(Consistency.DEFAULT)
@@ -334,7 +337,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         is_for_write = any(question.level is Level.WRITE for question in questions)  # the ports of gossip and consensus rely on this
         caller = await (self._reads.caller_despite_outage(request.header) if is_for_write else self._access.caller())
         other = self._tables.tokens.get(request.token.lower())
-        if other is not None and other.accessor_id != caller.accessor_id:  # a secret needs no right: a call could act for it
+        # passing a secret needs no permission, as the caller could use it
+        if other is not None and other.accessor_id != caller.accessor_id:
             caller.require(Resource.ACL, Level.READ)
         if request.token:
             caller = await self._access.caller(request.token if other is None else other.secret_id)
@@ -346,7 +350,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         return self._state.store.access
 
     async def _require(self, level: Level, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
-        """Returns who the request acts for. Raises ``PermissionDenied`` if it lacks the right on access control."""
+        """Returns the caller. Raises ``PermissionDenied`` unless it has acl:read or acl:write, according to ``level``."""
         with self._audit.record_denial(Change("write", "access control"), header.request_id) if level is Level.WRITE else nullcontext():
             caller = await self._reads.caller(header, consistency)
             caller.require(Resource.ACL, level)
@@ -381,7 +385,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
                 return ()
 
     async def _bootstrap(self, method: str, request: Any, secret: str) -> acl_pb2.AclToken:
-        """Makes the first token on the leader, which has the reset file. An empty ``secret``: a random one."""
+        """Creates the first management token on the leader, which has the reset file. An empty ``secret`` means a random one."""
         header = request.header
         header.request_id = header.request_id or uuid.uuid4().bytes  # a second attempt must return the token of the first one
         wish = Token(str(claimed_id(header.request_id, "bootstrap", secret)), secret or str(uuid.uuid4()), BOOTSTRAP_DESCRIPTION)
@@ -401,21 +405,21 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             return token
 
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
-        if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has made
+        if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has created
             return await answer(is_repeated=True)
         return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header))
 
     async def _log_in(
         self, method: AuthMethod, links: Token, meta: Mapping[str, str], header: common_pb2.RequestHeader, *credentials: str
     ) -> acl_pb2.AclToken:
-        """Makes the token for verified credentials."""
+        """Creates the token for verified credentials."""
         accessor_id = claimed_id(header.request_id or uuid.uuid4().bytes, "login", *credentials)
         written = await self._write(self._writer(accessor_id).login(links, method, meta), header)
         assert isinstance(written, Token), "a login makes a token"
         return token_to_proto(written)
 
     def _has_expired(self, record: AccessRecord) -> bool:
-        """The leader may remove such a token only later (``expired_tokens``)."""
+        """Whether the record is an expired token. The leader may remove such a token only later (see ``expired_tokens``)."""
         return isinstance(record, Token) and record.is_expired(self._clock_ns())
 
     def _writer(self, new_id: uuid.UUID) -> AccessWriter:
@@ -443,15 +447,18 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
 
 def _visible(record: AccessRecord, caller: Caller) -> AccessRecord:
-    """The record as the caller may see it."""
+    """Returns the record as the caller may see it: without secrets, unless it has acl:write."""
     return record if caller.allows(Resource.ACL, Level.WRITE) else without_secrets(record)
 
 
 def _new_id(header: common_pb2.RequestHeader) -> uuid.UUID:
-    """The ID of a new record. A repeated request gets the same one. Only for callers with acl:write, who may read every record."""
+    """Returns the ID for a new record, which is the same for a retried request.
+
+    Use it only for callers with acl:write. The ID is predictable, which is harmless because they may read every record.
+    """
     return uuid.uuid5(uuid.NAMESPACE_OID, header.request_id.hex()) if header.request_id else uuid.uuid4()
 
 
 def _address_of(context: Any) -> str:
-    """The IP address that a call came from. Empty for one within the process: the gateway limits its clients itself."""
+    """Returns the caller's IP address, for rate limiting. Empty for an in-process call, because the gateway limits its clients itself."""
     return "" if getattr(context, "is_in_process", False) else str(context.peer()).rpartition(":")[0]

@@ -1,6 +1,7 @@
-"""Makes a command from a record that a client sends: finds links by name, chooses IDs and secrets, and sets times. Pure.
+"""Turns an ACL record that a client sends into a command for the log. The module performs no I/O.
 
-The state machine applies the command later, and checks again what may have changed meanwhile.
+It resolves *links* (references to policies and roles) by name, chooses IDs and secrets, and sets times. The state machine applies the
+command later, and rechecks whatever may have changed meanwhile.
 """
 
 from __future__ import annotations
@@ -38,13 +39,16 @@ T = TypeVar("T", Role, Token)
 N = TypeVar("N", Policy, Role)
 
 _ESCAPED: Final = str.maketrans({letter: f"\\u{ord(letter):04x}" for letter in "<>&"})
-"""Letters that Go escapes in JSON."""
+"""The characters that Go escapes in JSON."""
 MAX_META: Final = 4096
-"""Most characters of the free text in a login."""
+"""The maximum length of a login's metadata, in characters."""
 
 
 class AccessWriter:
-    """``new_id`` returns a UUID for a new record, the same one for a repeated request. ``new_secret`` returns a random UUID."""
+    """Builds the commands for one request.
+
+    ``new_id`` returns a UUID for a new record, the same one for a retried request. ``new_secret`` returns a random UUID.
+    """
 
     def __init__(self, tables: AccessTables, time_ns: int, new_id: Callable[[], str], new_secret: Callable[[], str]) -> None:
         self._tables = tables
@@ -53,7 +57,7 @@ class AccessWriter:
         self._new_secret = new_secret
 
     def command(self, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> SetAccess:
-        """The command that stores the record. ``ttl_ns`` is the time until a new token expires."""
+        """Returns the command that stores the record. ``ttl_ns`` is the time until a new token expires."""
         match record:
             case Policy():
                 return SetAccess(replace(record, id=self._record_id(record.id, "Policy", create), origin=""), create)
@@ -73,7 +77,7 @@ class AccessWriter:
                 return SetAccess(self._with_auth_method(rule, create), create)
 
     def clone(self, accessor_id: str, description: str) -> SetAccess:
-        """The command that creates a token with the links and the expiration time of another one."""
+        """Returns the command that creates a token with the links and the expiration time of another one."""
         check_accessor(accessor_id)
         token = self._tables.tokens.get(accessor_id.lower())
         if token is None or token.is_expired(self._time_ns):
@@ -97,14 +101,14 @@ class AccessWriter:
         return SetAccess(new, create=True)
 
     def login(self, links: Token, method: AuthMethod, meta: Mapping[str, str]) -> SetAccess:
-        """The command that creates a token with these links for a login through the auth method. ``meta`` is free text of the client."""
+        """Returns the command that creates the token for a login through ``method``. ``meta`` is the client's free-form metadata."""
         ttl_ns = method.max_token_ttl_ns
         new = replace(
             self._linked(links),
             accessor_id=self._new_id(),
             secret_id=self._new_secret(),
             description=describe_login(meta),
-            is_local=method.token_locality != "global",  # noqa: S105 (a place, not a secret)
+            is_local=method.token_locality != "global",  # noqa: S105 (a locality, not a secret)
             auth_method=method.name,
             create_time_ns=self._time_ns,
             expiration_time_ns=self._time_ns + ttl_ns if ttl_ns else 0,
@@ -148,7 +152,7 @@ class AccessWriter:
         return replace(token, accessor_id=token.accessor_id.lower(), membership=None, account="")  # the state machine keeps the stored ones
 
     def _expiration_ns(self, expiration_ns: int, ttl_ns: int) -> int:
-        """When a new token expires; 0: never."""
+        """Returns when a new token expires, or 0 for never."""
         if ttl_ns < 0:
             raise BadRequest(f"Token Expiration TTL '{format_go_duration(ttl_ns / 1e9)}' should be > 0", field="ExpirationTTL")
         if ttl_ns and expiration_ns:
@@ -165,7 +169,7 @@ class AccessWriter:
         return expiration_ns or self._time_ns + ttl_ns
 
     def _linked(self, record: T) -> T:
-        """The record with the IDs of its links, and without repetitions."""
+        """Returns the record with its links resolved to IDs, and without duplicates."""
         for templated in record.templated_policies:
             render(templated.template, templated.name)  # refuses unknown templates, and missing names
         linked = replace(
@@ -193,7 +197,7 @@ class AccessWriter:
         return tuple(found)
 
     def _with_auth_method(self, rule: BindingRule, create: bool) -> BindingRule:
-        """A changed rule may leave its auth method out. The variables in the name must be those of the auth method."""
+        """Returns the rule with its auth method, which an update may omit. Checks that the rule uses only that method's variables."""
         old = None if create else self._tables.binding_rules.get(rule.id)
         if old is not None and not rule.auth_method:
             rule = replace(rule, auth_method=old.auth_method)
@@ -251,7 +255,7 @@ def check_selector(selector: str, method_type: str = "") -> None:
 
 
 def merged(identities: Iterable[ServiceIdentity]) -> tuple[ServiceIdentity, ...]:
-    """One identity for each service, sorted by name, with the datacenters of all. One without datacenters is valid in all of them."""
+    """Returns one identity per service, sorted by name, with the union of the datacenters. One without datacenters is valid in all."""
     found: dict[str, list[ServiceIdentity]] = {}
     for identity in identities:
         found.setdefault(identity.service, []).append(identity)
@@ -265,7 +269,7 @@ def _joined(same: Sequence[ServiceIdentity]) -> tuple[str, ...]:
 
 
 def describe_login(meta: Mapping[str, str]) -> str:
-    """The description of a token that a login makes, with the client's free text."""
+    """Returns the description of a token that a login creates, including the client's metadata."""
     if not meta:
         return "token created via login"
     text = json.encode(dict(sorted(meta.items()))).decode().translate(_ESCAPED)

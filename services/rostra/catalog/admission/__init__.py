@@ -1,22 +1,24 @@
-"""The catalog's part of admission (docs/design/admission.md).
+"""The catalog's part of admission: the members of a secure cluster, and its secrets (docs/design/admission.md).
 
-``admissions``  makes invitations, and decides who joins
-``invitations`` which invitations belong to the files of ``rostra init``, and which are outdated
-``edges``       the rules for replicas of DNS and the gateway
-``heartbeats``  the leader's record of which replicas are running
-``holders``     finds all that can get a new secret
-``members``     lists the admitted nodes, and removes one
+A member's *record* is its token. An *edge* is a replica of DNS or the gateway, and a *link* is another cluster that reads this one.
+
+``admissions``     creates invitations, and decides who joins
+``invitations``    which invitations belong to the files of ``rostra init``, and which are outdated
+``edges``          the rules for replicas
+``heartbeats``     the leader's in-memory list of running replicas
+``holders``        finds everything that could obtain a new secret
+``members``        lists the admitted nodes, and removes them
 ``node_policies``  which policies a node's own token may get
 ``link_policies``  which policies a link may get
 ``link_provider``  invites, admits, lists and revokes inbound links
-``roll_call``   the leader ends silent records, and deregisters the nodes that have none
-``leases``      the records of servers whose engine keeps no list of absent members
-``reports``     records that a member has reported
-``secrets``     keeps the secrets of the cluster in the log, and leads their changes
-``steps``       the steps of a change, and whom each waits for
-``patience``    how long a step waits for a client
-``backup_key``  the key for sealed backups, and which servers have saved the present secrets
-``older_clients``  gives the gossip keys to clients of version 0.3
-``servicer``    SecretsService
+``roll_call``      the leader removes the records of silent members, and deregisters nodes without a record
+``leases``         expires the records of servers on etcd, which keeps no list of absent members
+``reports``        authenticates and records a member's report
+``secrets``        keeps the cluster secrets in the log, and drives their rotation
+``steps``          the steps of a rotation, and which nodes each waits for
+``patience``       how long a step waits for a client
+``backup_key``     the key that encrypts backups, and which servers have backed up the current secrets
+``older_clients``  pushes the gossip keys to clients of version 0.3
+``servicer``       SecretsService
 ``link_servicer``  LinkService
 """

@@ -1,6 +1,9 @@
-"""The catalog's part of admission: it makes invitations, and decides who joins and who gets a certificate (docs/design/admission.md).
+"""Creates invitations, and decides which nodes may join a secure cluster (docs/design/admission.md).
 
-An invitation is a token without permissions. So it is stored, found, listed, removed and expired like any token.
+An invitation is a token without permissions, so it is stored, found, listed, removed and expired like any token. Its *text* is the string
+that the operator passes to ``-invite``. Admitting a node stores a token for it, which is the node's member *record*.
+
+An *edge* is a replica of DNS or the gateway. A *level* is the version of the command format that all servers must support.
 """
 
 from __future__ import annotations
@@ -69,8 +72,10 @@ TRY_AGAIN_S: Final = 0.25
 
 
 class AdmissionSettings(Struct, frozen=True, kw_only=True):
-    """``fingerprint`` is that of the authority. ``own_secret`` is the secret of this node's token, and ``own_key`` the digest of its
-    public key."""
+    """The settings of an admitted server.
+
+    ``fingerprint`` is that of the CA. ``own_secret`` is the secret of this node's token, and ``own_key`` the digest of its public key.
+    """
 
     fingerprint: bytes
     domain: str
@@ -90,11 +95,14 @@ async def check_renewal(parts: CatalogParts, node: str, secret: str) -> None:
 
 
 def _check_unsigned(node: str, known: Membership, wanted: Membership) -> None:
-    """Raises ``Unavailable`` unless a caller without proof of the private key may act as the node with the ``known`` record.
+    """Raises ``Unavailable`` unless a caller that has not proven its private key may act as the node with the ``known`` record.
 
-    Agents before version 0.12 sign only their reports. Such an agent repeats its request if the response was lost, so that is allowed
-    until its first report. The response for a replica has no secret. The refusal is not final, because an older server that has lost its
-    log repeats the request until it has a log again, and would exit."""
+    Agents before version 0.12 sign only their reports. Such an agent repeats its admission request if the response was lost, so that is
+    allowed until its first report. It is always allowed for a replica, whose response contains no secret.
+
+    The refusal is not final, because an older server that has lost its log repeats the request until it has a log again, and a final
+    refusal would make it exit.
+    """
     if known.is_edge and wanted.is_edge:
         return
     if known.fetches_keys or (known.is_server and not wanted.is_server):
@@ -105,7 +113,7 @@ def _check_unsigned(node: str, known: Membership, wanted: Membership) -> None:
 
 
 class Admissions:
-    """For a server of a cluster that began with ``-init``."""
+    """The admission logic of one server in a secure cluster."""
 
     def __init__(
         self,
@@ -116,7 +124,7 @@ class Admissions:
         clock_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         self.may_await_restore: Callable[[], bool] = lambda: False
-        """Asks this server's backup schedule, which detects a lost cluster seconds before gossip shows it."""
+        """Returns whether this server's backup schedule suspects a lost cluster. It detects that seconds before gossip shows it."""
         self._parts = parts
         self._reads = FreshReads(parts)
         self._members = members
@@ -125,11 +133,11 @@ class Admissions:
         self._clock_ns = clock_ns
 
     def new_invitation(self, terms: Invitation, ttl_ns: int | None, *, is_for_files: bool = False) -> SetAccess:
-        """The command that stores an invitation. ``ttl_ns`` None: it never expires."""
+        """Returns the command that stores a new invitation. If ``ttl_ns`` is None, it never expires."""
         if ttl_ns and not SECOND_NS <= ttl_ns <= MAX_TTL_NS:
             raise BadRequest("TTL: an invitation is valid for one second to 365 days", field="TTL")
         check_terms(terms)
-        self.servers()  # without them it would have no text
+        self.servers()  # raises if no servers are known, because the text needs their addresses
         now_ns = self._clock_ns()
         token = Token(
             str(uuid.uuid4()),
@@ -145,8 +153,10 @@ class Admissions:
         return SetAccess(token, create=True)
 
     async def cluster_file(self, management: str) -> ClusterFile:
-        """The present ``cluster.json`` with this management token. The log must have the secrets. The file has no ancestors: a cluster
-        that begins from it has restored nothing."""
+        """Returns an up-to-date ``cluster.json`` with this management token. The log must have the secrets.
+
+        The file lists no ancestor clusters, because a cluster that bootstraps from it has restored nothing.
+        """
         tokens = FirstTokens(management, await self._secret_for_files(for_servers=True), await self._secret_for_files(for_servers=False))
         addresses = tuple(issuer.address for server in self.servers() if (issuer := issuer_of(server)))
         secrets = self._store.access.cluster_secrets
@@ -154,7 +164,7 @@ class Admissions:
         return ClusterFile(self._parts.identity.datacenter, addresses, replace(secrets, ancestors=()), tokens)
 
     async def _secret_for_files(self, *, for_servers: bool) -> str:
-        """Creates the invitation, or notes that its text names the present CA from now on."""
+        """Returns the secret of the invitation in the exported files. Creates it if needed, or records that it now names the current CA."""
         command = self.new_invitation(Invitation(for_servers), None, is_for_files=True)
         new, old = command.record, invitation_of_files(self._store.access, for_servers=for_servers)
         assert isinstance(new, Token)
@@ -165,7 +175,7 @@ class Admissions:
         return (old or new).secret_id
 
     def text_of(self, token: Token) -> str:
-        """What ``-invite`` or ``rostra link add`` takes."""
+        """Returns the invitation's text, which ``-invite`` or ``rostra link add`` takes."""
         assert token.invitation is not None
         issuers = (issuer.address for server in self.servers() if (issuer := issuer_of(server)))
         addresses = (*issuers, *self._settings.named_ports[:MAX_ADDRESSES])
@@ -176,7 +186,7 @@ class Admissions:
         return Invite(addresses, self._fingerprint, token.secret_id, token.invitation.for_servers, expires_s, datacenter, domain).text
 
     def servers(self) -> Sequence[Member]:
-        """Some living servers that admit. Raises ``NotReady`` if gossip does not answer."""
+        """Returns up to ``MAX_ADDRESSES`` live servers with an admission port. Raises ``NotReady`` if gossip is unavailable."""
         own = self._parts.identity
         alive = (each for each in self._members.members.values() if each.status is MemberStatus.ALIVE)
         servers = [each for each in alive if is_server(each.tags, own.datacenter) and issuer_of(each)]
@@ -197,10 +207,12 @@ class Admissions:
         is_edge: bool = False,
         is_signed: bool = False,
     ) -> Invitation:
-        """Uses the invitation with this secret, and stores a token with ``node_secret`` for the node. A repeated request uses nothing.
-        ``expires_s`` is what the text of the invitation says; it only chooses the words of a refusal. ``key`` is the digest of the node's
-        public key, and ``host`` is where the request came from. ``is_signed``: the caller has proved that it holds the private key.
-        Raises ``Unavailable`` while the name is not free."""
+        """Admits a node: uses the invitation with this secret, and stores a token with ``node_secret``. Returns the invitation's terms.
+
+        A repeated request does not count as another use. ``expires_s`` is the expiry according to the invitation's text, and only affects
+        the wording of a refusal. ``key`` is the digest of the node's public key, and ``host`` the source of the request. ``is_signed`` is
+        true if the caller has proven that it holds the private key. Raises ``Unavailable`` while the name is in use.
+        """
         if not is_identity(node):
             raise BadRequest("the node name may have only letters, digits, and inner . - _: choose another with -node", field="node")
         if not is_uuid(node_secret) or node_secret.startswith(RESERVED):
@@ -216,7 +228,7 @@ class Admissions:
             if old is not None and old.is_link:
                 raise PermissionDenied(f"a link has the name {node}: choose another with -node")
             known = Membership() if old is None else membership_of(self._store, old)
-            has_key = known.key in (b"", key)  # an early record has none
+            has_key = known.key in (b"", key)  # a record from an early version has no key
             is_own = old is not None and has_key and digest(old.secret_id) == digest(node_secret)
             if is_own and not (is_signed and known.key):
                 _check_unsigned(node, known, membership)
@@ -239,8 +251,10 @@ class Admissions:
         return terms
 
     async def keep_own_token(self) -> None:
-        """Stores the record of this server when it is missing or lacks something, as long as the server is in Raft. A removal takes it out
-        of Raft first. Runs until cancelled."""
+        """Stores this server's own record whenever it is missing or incomplete, as long as the server is in Raft. Runs until cancelled.
+
+        This does not undo a removal, because that takes the server out of Raft first.
+        """
         while True:
             while self._own_token_command() is None:
                 await self._parts.driver.publications.changed((ACCESS_TOPIC,))
@@ -258,13 +272,16 @@ class Admissions:
 
     @property
     def _fingerprint(self) -> bytes:
-        """That of the present CA."""
+        """The fingerprint of the current CA."""
         secrets = self._store.access.cluster_secrets
         return fingerprint_of(secrets.authority) if secrets and secrets.former_authorities else self._settings.fingerprint
 
     async def use_invitation(self, command: AdmitNode) -> int:
-        """Writes the command. It gets a date only if the time of the log is so far ahead that a valid invitation is refused, because a
-        date needs level 4."""
+        """Writes the command, and returns its log index.
+
+        If the log's time is so far ahead that a valid invitation is refused, retries with the wall-clock date. That is not done from the
+        start, because a date needs level 4.
+        """
         try:
             return await self._parts.writes.write(command)
         except PermissionDenied:
@@ -275,7 +292,7 @@ class Admissions:
         return await self._parts.writes.write(replace(command, date_ns=now_ns))
 
     def _is_recent(self, created_ns: int) -> bool:
-        """``created_ns`` is a time of the log, or a date if the command had one."""
+        """Whether a record was created just now. ``created_ns`` is in the log's time, or a wall-clock date if the command had one."""
         now_ns = self._clock_ns()
         return any(abs(each - created_ns) < ARRIVAL_NS for each in (self._parts.driver.state.time_at(now_ns), now_ns))
 
@@ -301,10 +318,11 @@ class Admissions:
         return NoteMember(old.accessor_id, old.create_index, own)
 
     def _token(self, node: str, secret: str, means: str, membership: Membership, policies: Sequence[Link] = ()) -> Token:
-        """A membership needs level 4. The log has that level once it has the secrets, and never loses it.
+        """Builds a node's record. It has a membership, which needs level 4, only once the log has the secrets and thus that level.
 
-        Without ``policies``, a server keeps those of the server that it replaces. A client inherits none: its invitation would then give
-        more than it says."""
+        Without ``policies``, a server inherits those of the server that it replaces. A client inherits none, because its invitation would
+        then grant more than it states.
+        """
         access = self._store.access
         if not policies and membership.is_server and (old := access.member(node)) and is_admitted_server(self._store, node):
             policies = old.policies
@@ -320,7 +338,10 @@ class Admissions:
         )
 
     def valid_invitation(self, secret: str, expires_s: int) -> tuple[str, Invitation]:
-        """The ID and the terms of a valid invitation. The leader removes expired ones, so the text must tell which these were."""
+        """Returns the ID and the terms of a valid invitation, or raises ``PermissionDenied``.
+
+        The leader removes expired invitations, so only ``expires_s``, from the text, can show that an unknown one has expired.
+        """
         token, now_ns = self._store.access.tokens.find(digest(secret)), self._clock_ns()
         if token is not None and token.invitation is not None and not token.is_expired(now_ns):
             return token.accessor_id, token.invitation
@@ -329,8 +350,11 @@ class Admissions:
         raise PermissionDenied("the invitation is wrong or was revoked: the cluster does not know it")
 
     def _require_free(self, name: str, old: Token | None, terms: Invitation, host: str) -> None:
-        """A name in gossip proves nothing, and may be the joining node's own. A node without ``serfHealth`` counts as alive, unless it is a
-        server that gossip does not list: a backup may be from the moment before the leader gave it that check."""
+        """Raises ``Unavailable`` if the name belongs to another node that is alive or may return.
+
+        A name in gossip proves nothing, and may be the joining node's own. A node without ``serfHealth`` counts as alive, unless it is a
+        server that gossip does not list: a backup may predate the moment at which the leader added that check.
+        """
         store = self._store
         node, health = store.nodes.get(fold(name)), store.checks.get((fold(name), fold(SERF_HEALTH)))
         lives = node is not None and (health is None or health.status is not HealthStatus.CRITICAL)

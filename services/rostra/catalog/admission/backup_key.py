@@ -1,4 +1,7 @@
-"""The key to which servers seal backups, and how the backups of each server follow the secrets. Pure."""
+"""Changes the key with which servers encrypt ("seal") backups, and reports whose backups have the current secrets. No I/O.
+
+Each server announces its last backup in a gossip tag. The *recovery mark* in it identifies the members and secrets that it contains.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,11 @@ from rostra.errors import BadRequest, Conflict
 
 
 def saving_servers(living: Iterable[Member], mark: str) -> list[SavingServer]:
-    """What the servers announce, in order of name. ``mark`` is the present recovery mark."""
+    """Returns the backup status that each server announces, sorted by name. ``mark`` is the current recovery mark."""
     found = []
     for server in sorted(living, key=lambda each: each.name):
         report = report_in(server.tags)
-        can_save = {"catalog", "consensus"}.isdisjoint(down_roles(server.tags))  # else a rotation would wait for it
+        can_save = {"catalog", "consensus"}.isdisjoint(down_roles(server.tags))  # otherwise a rotation would wait for it
         found.append(
             SavingServer(
                 name=server.name,
@@ -36,8 +39,8 @@ def saving_servers(living: Iterable[Member], mark: str) -> list[SavingServer]:
 
 
 def with_backup_key(secrets: ClusterSecrets, key: str, servers: Sequence[SavingServer]) -> ClusterSecrets:
-    """Raises ``Conflict`` if the setting of a server would keep another key in use."""
-    from rostra.common.backup.seal import public_key  # only this change pays for it
+    """Returns the secrets with a new backup key. Raises ``Conflict`` if a server's own setting would keep another key in use."""
+    from rostra.common.backup.seal import public_key  # imported only when the key changes
 
     try:
         public_key(key)

@@ -1,4 +1,8 @@
-"""Decides which replicas of DNS and the gateway are admitted, and how they are listed (docs/design/admission.md#replicas). Pure."""
+"""Decides whether a replica is admitted, and which state is listed for it (docs/design/admission.md#replicas). No I/O.
+
+A replica, or *edge*, is a DNS or gateway process without a node and without gossip. It shows that it is alive through *reports*, which are
+stored in the log, and *heartbeats*, which only the leader remembers.
+"""
 
 from __future__ import annotations
 
@@ -18,14 +22,14 @@ SILENT_NS: Final = round(2 * EDGE_REPORT_S * 10**9)
 
 
 class Failures(Struct, frozen=True):
-    """The folded names of the replicas whose heartbeats have stopped, and of those that reach no server port."""
+    """The case-folded names of the replicas whose heartbeats have stopped, and of those that cannot reach any server port."""
 
     overdue: frozenset[str] = frozenset()
     disconnected: frozenset[str] = frozenset()
 
 
 def check_terms(terms: Invitation) -> None:
-    """Raises ``BadRequest`` for an invitation that is for replicas, and also has terms of other machines."""
+    """Raises ``BadRequest`` for an invitation for replicas that is also for servers, or that has policies."""
     if terms.for_edges and terms.for_servers:
         raise BadRequest("Edge: an invitation is either for replicas or for servers", field="Edge")
     if terms.for_edges and terms.policies:
@@ -45,7 +49,7 @@ def require_kind(terms: Invitation, *, is_edge: bool) -> None:
 
 
 def require_place(store: Store, name: str) -> None:
-    """Raises unless a replica can have a record with this name. Its token could write a node of that name, so it replaces nothing."""
+    """Raises unless a replica may be admitted under this name. The name must be unused, because its token can write that node."""
     if store.access.cluster_secrets is None:
         raise Unavailable("the leader has not stored the secrets yet; replicas need version 0.6 on all servers")
     if store.access.member(name) is not None or fold(name) in store.nodes:

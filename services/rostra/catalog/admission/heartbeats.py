@@ -1,4 +1,7 @@
-"""The heartbeats of replicas. Only the leader keeps them, in memory, so they cost no log entry (docs/design/admission.md#replicas)."""
+"""Tracks the heartbeats of replicas (DNS and gateway processes without a node) (docs/design/admission.md#replicas).
+
+Only the leader keeps them, in memory, so they cost no log entry. Followers forward them to the leader.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +30,13 @@ class Heartbeats:
         self.presence = Presence()
         self._term = 0
         self._last: dict[str, tuple[float, bool]] = {}
-        """By folded name: the time of the last heartbeat in ``_term``, and whether the replica was disconnected."""
+        """By case-folded name: the time of the last heartbeat in ``_term``, and whether the replica was disconnected."""
         self._refused_term: int | None = None
 
     @property
     def is_refused(self) -> bool:
-        """Whether the leader refuses ``survey``. With ACLs but no certificates, it requires a ticket, which only consensus has."""
+        """Whether the leader refuses ``survey``. With ACLs but no certificates, it requires a server's secret ticket, which only consensus
+        has."""
         return self._refused_term == self._parts.leadership.current.term
 
     async def record(self, name: str, *, is_disconnected: bool) -> bool:
@@ -44,7 +48,8 @@ class Heartbeats:
         return True
 
     async def survey(self) -> TrackReplicasResponse:
-        """Returns what the leader knows about the replicas. A refused request is not repeated, because the leader logs an intruder."""
+        """Returns what the leader knows about the replicas. A refused request is not repeated, because the leader logs it as an
+        intrusion."""
         unknown = TrackReplicasResponse(gateways=GATEWAY_PRESENCE_UNKNOWN)
         if self.is_refused:
             return unknown

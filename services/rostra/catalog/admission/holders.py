@@ -1,4 +1,7 @@
-"""Finds all that can get a new secret of the cluster (docs/design/admission.md#compromised-servers)."""
+"""Finds everything that could obtain a new cluster secret, for ``rostra rotate all`` (docs/design/admission.md#compromised-servers).
+
+These *holders* are the members and invitations, and the tokens and auth methods whose permissions reveal secrets.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ _REVEALING: Final = {(Resource.ACL, Level.WRITE), (Resource.KEYRING, Level.READ)
 
 
 def member_holders(store: Store, tracker: MemberTracker, peers: Sequence[RaftMember]) -> Iterator[Holder]:
-    """The admitted nodes, and the members of Raft that have no server's record."""
+    """Yields the admitted nodes, and the Raft members that are not admitted as servers."""
     servers = set()
     for key in sorted(store.access.tokens.members):
         record, node = store.access.member(key), store.nodes.get(key)
@@ -44,8 +47,10 @@ def member_holders(store: Store, tracker: MemberTracker, peers: Sequence[RaftMem
 
 
 async def access_holders(access: AccessTables, caller: str) -> list[Holder]:
-    """The invitations, and the tokens and auth methods with acl:write or keyring:read, without the caller's token. One policy with such a
-    right is enough, because another one that denies it can be deleted."""
+    """Returns the invitations, and the tokens and auth methods with acl:write or keyring:read, except the caller's own token.
+
+    One policy with such a permission is enough, because another policy that denies it can be deleted.
+    """
     texts = {**TEMPLATES, **{key: each.rules for key, each in access.policies.items()}}
     strong = await asyncio.to_thread(lambda: {key for key, text in texts.items() if _reveals(text)})
     strong |= {key for key, role in access.roles.items() if _links_to(role, strong)}
@@ -82,7 +87,7 @@ def _links_to(holder: Token | Role, strong: Set[str]) -> bool:
 
 
 def _binds_to(rule: BindingRule, access: AccessTables, strong: Set[str]) -> bool:
-    """A name with a variable can be any name."""
+    """Whether the binding rule can grant a privileged policy or role. A name with a variable can match any name."""
     if rule.bind_type not in ("role", "policy"):
         return rule.bind_type == "templated-policy" and rule.bind_name in strong
     name = rule.bind_name.lower()

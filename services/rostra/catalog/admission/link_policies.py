@@ -1,4 +1,7 @@
-"""Restricts the token of a link to reading nodes and services (docs/design/links.md#the-providers-record)."""
+"""Restricts the token of a link to reading nodes and services (docs/design/links.md#the-providers-record).
+
+A link is another cluster that may read this one, and its *record* is a token. The type ``Link`` is unrelated: it refers to a policy.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +53,7 @@ async def refuse_widening(access: AccessTables, changed: AccessRecord, now_ns: i
 
 
 async def visibility_warnings(policies: Sequence[Policy], datacenter: str) -> tuple[str, ...]:
-    """Warns if the policies show no instance, which requires read access to both its node and its service."""
+    """Returns warnings if the policies reveal no instance. Seeing one requires read access to both its node and its service."""
     valid = [policy for policy in policies if not policy.datacenters or datacenter in policy.datacenters]
     rules = await asyncio.to_thread(lambda: [rule for policy in valid for rule in read_rules(policy.rules).rules])
     denied = {(rule.resource, rule.name, rule.is_prefix) for rule in rules if rule.level is Level.DENY}

@@ -1,4 +1,8 @@
-"""Invites, admits, lists and revokes the clusters that read this one (docs/design/links.md#the-providers-record)."""
+"""Invites, admits, lists and revokes *links*: other clusters that may read this one (docs/design/links.md#the-providers-record).
+
+This cluster is the *provider*, and the other one the *reader*. A link is admitted like a node, and its *record* is a token with the
+invitation's policies. The type ``Link`` is unrelated: it refers to a policy.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,10 @@ _NAME: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 class LinkProvider:
-    """Except for ``admit`` and ``check``, the caller checks the permissions, waits for a fresh state, and writes the audit record."""
+    """Manages the inbound links.
+
+    Except for ``admit`` and ``check``, the caller must check permissions, wait for a fresh state, and write the audit record.
+    """
 
     def __init__(self, parts: CatalogParts, admissions: Admissions, max_links: int, clock_ns: Callable[[], int] = time.time_ns) -> None:
         self._parts = parts
@@ -53,7 +60,7 @@ class LinkProvider:
         self._clock_ns = clock_ns
 
     async def invite(self, name: str, policies: Sequence[str], ttl_ns: int, author: Author) -> LinkOffer:
-        """Creates a single-use invitation, and deletes earlier ones with this name. ``ttl_ns`` 0 means one hour."""
+        """Creates a single-use invitation, and deletes earlier ones with this name. A ``ttl_ns`` of 0 means one hour."""
         if not _NAME.fullmatch(name):
             raise BadRequest("Name: use 1 to 63 lower-case letters, digits and inner hyphens", field="Name")
         if not policies:
@@ -96,7 +103,8 @@ class LinkProvider:
                 raise
 
     async def revoke(self, name: str, author: Author) -> None:
-        """Deletes the invitations first, so that none can bring the record back. Raises ``NotFound`` if there is neither."""
+        """Deletes a link's invitations and then its record, so that no invitation can restore it. Raises ``NotFound`` if there is
+        neither."""
         invitations = [token for token in await link_tokens(self._access) if name and token.invited_link == name]
         for token in invitations:
             await self._delete(token, author)

@@ -35,7 +35,7 @@ MAX_NAME: Final = 63
 
 
 class LinkServicer(Servicer, LinkServiceServicer):
-    """``provider`` is None unless the cluster admits its nodes."""
+    """Serves LinkService. ``provider`` is None unless this is a secure cluster."""
 
     def __init__(self, parts: CatalogParts, provider: LinkProvider | None, reader: LinkReader) -> None:
         super().__init__(parts)

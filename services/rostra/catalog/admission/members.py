@@ -1,4 +1,8 @@
-"""Lists the admitted nodes, changes their policies, and removes one (docs/design/admission.md#members)."""
+"""Lists the admitted nodes of a secure cluster, changes their policies, and removes them (docs/design/admission.md#members).
+
+A node's *record* is its token. An *edge* is a replica of DNS or the gateway, and a *link* is another cluster that reads this one. The type
+``Link`` is unrelated: it refers to a policy.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,7 @@ RETRY_S: Final = 0.1
 
 
 class Members:
-    """Checks no permissions. The caller must have waited for a fresh state."""
+    """The operations on members. The caller must check permissions, and must have waited for a fresh state."""
 
     def __init__(
         self, parts: CatalogParts, tracker: MemberTracker, consensus: ConsensusClient, gossip: GossipClient, heartbeats: Heartbeats
@@ -53,7 +57,7 @@ class Members:
         self._gossip = gossip
 
     def listed(self, after: str, failures: Failures, *, only_edges: bool = False) -> Iterator[tuple[str, AdmittedNode]]:
-        """The nodes behind the folded name ``after`` with their folded names, in order."""
+        """Yields the nodes after the case-folded name ``after``, in order, each with its case-folded name."""
 
         def following(name: str) -> str:
             tokens = self._store.access.tokens
@@ -67,8 +71,10 @@ class Members:
                 yield after, self._shown(record, failures)
 
     async def set_policies(self, name: str, wanted: Sequence[Link], author: Author) -> AdmittedNode:
-        """Replaces the policies of the node's token. The command has the token's secret, so it fails if another machine has taken the name
-        meanwhile."""
+        """Replaces the policies of the node's token.
+
+        The command includes the token's secret, so it fails if another machine has taken the name meanwhile.
+        """
         before = self._store.access.member(name)
         is_link = before is not None and before.is_link
         policies = await checked_links(self._store.access, wanted, LINK_SCOPE if is_link else NODE_SCOPE)
@@ -79,7 +85,10 @@ class Members:
         return self._shown(changed, await self.heartbeats.failures())
 
     async def remove(self, name: str, *, revokes: bool, author: Author) -> NodeRemoval:
-        """Each step may be repeated. The record goes after Raft and the invitation, because the machine could return through either."""
+        """Removes a node from Raft, the catalog and gossip and, with ``revokes``, revokes its invitation. Every step is idempotent.
+
+        The record is deleted after the Raft membership and the invitation, because the machine could return through either.
+        """
         record = self._store.access.member(name)
         if record is not None and record.is_link:
             return await self._remove_link(record, revokes=revokes, author=author)
@@ -101,19 +110,21 @@ class Members:
             log.info("removed a node", extra={"node": member_name(record)})
             await self._write(Deregistration(name), author)
         for member in self._tracker.named(name):
-            with suppress(RostraError):  # nobody believes the member any more, and a running one refutes this anyway
+            with suppress(RostraError):  # the member is no longer trusted, and a running one refutes this anyway
                 await self._gossip.force_leave(member.name)
         return NodeRemoval(record is not None, is_server, invitation_id, revokes and bool(invitation_id), tuple(services), known.is_edge)
 
     async def step_aside(self) -> NoReturn:
-        """Prepares the removal of this server, which another one must do: outside Raft, it cannot finish. Raises ``NotLeader`` when
-        it has handed over."""
+        """Transfers leadership so that another server can remove this one, and then raises ``NotLeader``.
+
+        A server cannot finish its own removal once it is out of Raft.
+        """
         _require_quorum(await self._consensus.get_configuration(from_leader=True), self._parts.identity.name)
         await self._consensus.transfer_leadership()
         raise NotLeader
 
     def refuse_deletion(self, accessor_id: str) -> None:
-        """Raises ``Conflict`` for the record of a server, which would store it again."""
+        """Raises ``Conflict`` if the token is a server's record, because that server would store it again."""
         token = self._store.access.tokens.get(accessor_id.lower())
         if token is not None and (name := member_name(token)) and is_admitted_server(self._store, name):
             raise Conflict(f"this is the token of the server {name}: run rostra node remove {name}")
@@ -127,7 +138,7 @@ class Members:
             recording.outcome = CommandOutcome(await self._parts.writes.write(command, author=author))
 
     async def _remove_link(self, record: Token, *, revokes: bool, author: Author) -> NodeRemoval:
-        """A link has no node. Its own invitation is used up, but a newer one could admit it again."""
+        """Removes a link, which has no node. Its own invitation is used up, but ``revokes`` deletes a newer one that could readmit it."""
         name, tokens = link_name(record), await link_tokens(self._store.access)
         invitation_id = next((each.accessor_id for each in tokens if each.invited_link == name and _admits(each)), "")
         is_revoked = revokes and bool(invitation_id)
@@ -140,7 +151,10 @@ class Members:
         )
 
     async def _leave_raft(self, name: str) -> bool:
-        """Returns whether Raft had the node. Raft makes one change at a time, so this waits up to ``HOLD_S`` for one of autopilot."""
+        """Removes the node from Raft, and returns whether it was a member.
+
+        Raft makes one membership change at a time, so this waits up to ``HOLD_S`` for a change by autopilot to finish.
+        """
         clock = asyncio.get_running_loop().time
         deadline, was_member = clock() + HOLD_S, False
         while True:
@@ -188,8 +202,10 @@ def _admits(token: Token) -> bool:
 
 
 def _require_quorum(configuration: Configuration, name: str) -> None:
-    """Raises ``Conflict`` if the node votes, and the leader does not hear a majority of the other voters. An engine with its own
-    quorum needs only one other server."""
+    """Raises ``Conflict`` if the node is a voter, and the leader cannot reach a majority of the other voters.
+
+    An engine with its own quorum, such as etcd, needs only one other server.
+    """
     voters: list[RaftMember] = [each for each in configuration.members if each.voter]
     others = [each for each in voters if fold(each.node_name) != fold(name)]
     heard = sum(each.node_id == configuration.leader_id or not is_lost(each) for each in others)

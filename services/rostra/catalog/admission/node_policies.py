@@ -1,4 +1,7 @@
-"""The policies that a node's own token may get: only such about services (docs/design/admission.md#node-policies)."""
+"""Restricts the policies on an admitted node's own token to rules about services (docs/design/admission.md#node-policies).
+
+That token is stored on the node's disk, so anyone who takes the machine gets its permissions.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ NODE_SCOPE: Final = Scope("a node", "rules for services", lambda rule: rule.reso
 
 
 async def checked_links(access: AccessTables, wanted: Sequence[Link], scope: Scope = NODE_SCOPE) -> tuple[Link, ...]:
-    """Returns the links by ID, without repetitions. Raises ``BadRequest`` unless each names a policy within the scope."""
+    """Resolves policy references to IDs, without duplicates. Raises ``BadRequest`` unless each names a policy within the scope."""
     if len(wanted) > MAX_POLICIES:
         raise BadRequest(f"Policies: {scope.holder} can get at most {MAX_POLICIES}", field="Policies")
     found: dict[Link, None] = {}
@@ -44,7 +47,7 @@ async def checked_links(access: AccessTables, wanted: Sequence[Link], scope: Sco
 
 
 async def widening_warnings(access: AccessTables, changed: Policy) -> list[str]:
-    """Warns if nodes have or will get this policy, and it is no longer only about services."""
+    """Returns a warning if nodes have or will get this policy, and it now has rules about more than services."""
     link = Link(changed.id.lower())
     async for token in in_slices(list(access.tokens) if changed.id else []):
         if token.is_link or token.invited_link:

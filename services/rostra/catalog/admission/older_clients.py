@@ -1,4 +1,4 @@
-"""Gives the gossip keys to clients of version 0.3, which do not fetch them."""
+"""Pushes the gossip keys to clients of version 0.3 during a rotation, because these do not fetch the keys themselves."""
 
 from __future__ import annotations
 

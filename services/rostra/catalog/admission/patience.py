@@ -1,4 +1,8 @@
-"""How long a change of secrets waits for a client (docs/design/admission.md#secret-rotation). Pure."""
+"""Decides how long a rotation of the cluster secrets waits for a client (docs/design/admission.md#secret-rotation). No I/O.
+
+Each step of a rotation has an *epoch*, which every live node (a *follower*) must confirm. The old secret stays valid meanwhile, so a client
+that takes too long is *skipped*: treated as offline.
+"""
 
 from __future__ import annotations
 
@@ -8,30 +12,32 @@ from typing import Final
 from rostra.common.role_clients.secrets import Follower
 
 PATIENCE_S: Final = 60.0
-"""Four of the longest pauses after a failed report."""
+"""The time that a step waits for a client: four times the longest pause after a failed report."""
 PER_FOLLOWER_S: Final = 0.03
-"""Clients spread their reports by 0.01 s for each member, and pause for up to twice that after a failure."""
+"""The extra wait per follower. Clients spread their reports by 0.01 s per member, and pause for up to twice that after a failure."""
 
 
 class Patience:
-    """The leader's list of the clients that it treats as off. A client of version 0.3 takes a new authority only when it renews, which
-    takes up to ``renewal_s``. Times are in seconds of a monotonic clock."""
+    """The leader's list of the clients that it skips. Times are in seconds on a monotonic clock.
+
+    A client of version 0.3 adopts a new CA only when it renews its certificate, which takes up to ``renewal_s``.
+    """
 
     def __init__(self, renewal_s: float) -> None:
         self.skipped: dict[str, int] = {}
-        """By name, the epoch that the client did not confirm in time. No later step waits for it until it has."""
+        """For each skipped client, the epoch that it did not confirm in time. No later step waits for it until it has confirmed that."""
         self._renewal_s = renewal_s
         self._epoch = 0
         self._since: dict[str, float] = {}
-        """When the present step first waited for each client. It stays while the client is away, so a return gains no time."""
+        """When the current step first waited for each client. The time stays while the client is away, so that returning gains nothing."""
 
     def forget(self) -> None:
-        """For a server that does not lead."""
+        """Clears the state. Called while this server is not the leader."""
         self.skipped.clear()
         self._since.clear()
 
     def look(self, epoch: int, followers: Sequence[Follower], reported: Callable[[str], int | None], now: float) -> list[str]:
-        """Returns the clients that are skipped from now on. ``reported`` gives the epoch in the record of a node, or None without one."""
+        """Updates ``skipped``, and returns the newly skipped clients. ``reported`` returns the epoch in a node's record, or None."""
         behind = {each.name: each for each in followers if not each.has_all}
         if epoch != self._epoch or any(each.is_server for each in behind.values()):  # clients may fail because of that server
             self._epoch = epoch

@@ -1,4 +1,8 @@
-"""Records that a member has reported at the admission port."""
+"""Authenticates and records the reports that members send to the admission port (docs/design/admission.md#members).
+
+With a *report*, a node fetches its credentials, keeps its *record* (its token) from expiring, and confirms the *epoch*: the generation of
+the cluster secrets that it holds. An *edge* is a replica of DNS or the gateway, and a *link* is another cluster that reads this one.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ from rostra.errors import PermissionDenied, Unavailable
 
 
 class Reports:
-    """For a server of a cluster that admits its nodes."""
+    """Handles the reports at one server of a secure cluster."""
 
     def __init__(self, parts: CatalogParts, members: MemberTracker, heartbeats: Heartbeats) -> None:
         self.heartbeats = heartbeats
@@ -37,7 +41,7 @@ class Reports:
         return cluster_tag(self._parts.driver.cluster_id)
 
     def secrets(self) -> ClusterSecrets:
-        """Those of the log, and until it has some, those in the files."""
+        """Returns the cluster secrets from the log or, until it has any, from this server's files."""
         cluster_secrets = self._parts.cluster_secrets()
         assert cluster_secrets is not None
         return cluster_secrets
@@ -45,13 +49,15 @@ class Reports:
     async def take(
         self, node: str, secret: str, report: Membership, *, is_signed: bool, is_quiet: bool = False, member_of: str = ""
     ) -> tuple[Membership, ClusterSecrets | None]:
-        """Returns the stored membership, and the secrets of the log. ``report`` has what the node says of itself. Raises
-        ``PermissionDenied`` unless the secret and the key are those of the admitted node with this name. ``is_signed``: the node has
-        proved that it holds the key, which a client of version 0.3 cannot. ``is_quiet``: the record stays as it is. ``member_of``
-        is the last ``cluster`` that the node was told."""
+        """Authenticates and records a report. Returns the stored membership, and the secrets in the log.
+
+        Raises ``PermissionDenied`` unless the secret and the key belong to the admitted node with this name. ``report`` is what the node
+        says about itself. ``is_signed`` is true if it has proven that it holds the key, which a client of version 0.3 cannot. With
+        ``is_quiet``, the record is not updated. ``member_of`` is the last cluster ID that the node received.
+        """
         await FreshReads(self._parts).wait(Consistency.DEFAULT)
         store = self._parts.driver.state.store
-        # Read together, so that a node never gets secrets that were made after its removal.
+        # Read together, so that a node never gets secrets that were created after its removal.
         token, cluster_secrets = store.access.member(node), store.access.cluster_secrets
         if token is not None and token.is_link:
             return await self._take_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), cluster_secrets
@@ -76,7 +82,8 @@ class Reports:
         return known, cluster_secrets
 
     async def sign_off(self, name: str) -> None:
-        """Removes the record of a replica that ``take`` has authenticated. The command is that of an expiry, so it needs no new level."""
+        """Removes the record of a replica that ``take`` has authenticated. It uses the same command as an expiry, which all versions
+        know."""
         record = self._parts.driver.state.store.access.member(name)
         if record is not None and record.is_replica:
             await self._parts.writes.write(RemoveAccess(AccessKind.TOKEN, record.accessor_id))
@@ -93,7 +100,10 @@ class Reports:
         return known
 
     def _is_new_to(self, member_of: str) -> bool:
-        """Whether this cluster neither is the node's nor continues it. If the node does not know its cluster, the backups tell."""
+        """Whether this cluster is neither the node's nor a continuation of it.
+
+        If the node does not know its cluster, this is true while the servers are waiting for the restore of a backup.
+        """
         if is_renamed(self._parts.driver.cluster_id):
             return False
         if not member_of:
@@ -102,8 +112,11 @@ class Reports:
         return member_of not in (self.cluster, *map(cluster_tag, secrets.ancestors if secrets else ()))
 
     def own_address(self, node: str, advertised: str, host: str) -> str:
-        """The address for a client's certificate: the advertised one if no other member has it, else the ``host`` that the request came
-        from. Never that of a server; empty if none is left. While gossip does not respond, the catalog's addresses count."""
+        """Returns the IP address for a client's certificate, or an empty string if there is none.
+
+        That is the advertised address if no other member has it, and otherwise the ``host`` that the request came from. It is never a
+        server's address. While gossip is unavailable, the members' addresses come from the catalog.
+        """
         store = self._parts.driver.state.store
         advertised, host = _as_in_gossip(advertised), _as_in_gossip(host)
         if self._members.is_current:
@@ -122,7 +135,7 @@ class Reports:
 
 
 def _as_in_gossip(address: str) -> str:
-    """The shortest form, without a zone; empty for anything but an IP address."""
+    """Returns an IP address as gossip shows it: in its shortest form, without a zone. Empty for anything else."""
     try:
         return str(ipaddress.ip_address(address.partition("%")[0]))
     except ValueError:

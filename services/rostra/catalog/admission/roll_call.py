@@ -1,4 +1,8 @@
-"""The leader's regular comparison of the records of admitted nodes with the catalog and with gossip (docs/design/admission.md#members)."""
+"""The leader's periodic comparison of a secure cluster's member records with the catalog and gossip (docs/design/admission.md#members).
+
+A member's *record* is its token, which it renews by reporting to the admission port. An *edge* is a replica of DNS or the gateway. A
+*stranger* is a gossip member that was never admitted, and is reported as a trouble in ``rostra status``.
+"""
 
 from __future__ import annotations
 
@@ -30,16 +34,18 @@ log = logging.getLogger("rostra.catalog")
 
 INTERVAL_S: Final = 1.0
 TURNS_FOR_LEASES: Final = 60
-"""The leases of servers are compared with their records once in so many intervals."""
+"""The servers' leases are compared with their records once in this many intervals."""
 NEW_LEADER_S: Final = 300.0
 """A new leader lets no replica expire for this long, because none could report while there was no leader."""
 NEVER_NS: Final = 2**63
 
 
 class RollCall:
-    """Ends the records of clients that have not reported for ``lifetime_ns`` and those of silent replicas and of servers without a
-    lease. Deregisters the nodes that have no record, and reports strangers in gossip. It also wakes the leader loop, because a member may
-    fit when its node or its record has changed."""
+    """Removes expired records, deregisters nodes without a record, and reports strangers.
+
+    A record expires if a client has not reported for ``lifetime_ns``, a replica is silent, or a server has no lease. This also wakes the
+    leader loop, because a gossip member may match its record once the node or the record has changed.
+    """
 
     def __init__(self, parts: CatalogParts, members: MemberTracker, consensus: ConsensusClient, lifetime_ns: int) -> None:
         self._parts = parts
@@ -55,7 +61,7 @@ class RollCall:
         self._waits: Absences[str] = Absences()
         self._former = FormerMembers()
         self._term_since = (0, 0.0)
-        """The last term in which this server has led, and when that was first seen."""
+        """The last term in which this server was the leader, and when that was first seen."""
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -93,8 +99,11 @@ class RollCall:
             await self._report_strangers((present, self._members.events))
 
     async def _deregister(self, term: int) -> None:
-        """Removes the nodes of agents without a record. An agent can remove its ``serfHealth``, and a write of it can be under way while
-        its record ends. So the node of an ended record goes in any case, in this look and in the next one."""
+        """Deregisters the nodes of agents that have no record.
+
+        An agent can remove its own ``serfHealth``, and one of its writes can be in flight while its record is removed. The node of a
+        removed record is therefore deregistered in any case, in this sweep and the next.
+        """
         tokens = self._store.access.tokens
         names = frozenset(name for name, key in tokens.members.items() if (record := tokens.get(key)) and not record.is_link)
         ended = self._names - names
@@ -108,7 +117,7 @@ class RollCall:
         self._names, self._ended = names, ended
 
     async def _end_silent(self, term: int) -> None:
-        """Only the time of the log counts. No clock can set it, and it stands still while all servers are off."""
+        """Removes the records of silent clients, by the log's time. No clock can set that time, and it stops while all servers are down."""
         next_end_ns = NEVER_NS
         async for name in in_slices(list(self._store.access.tokens.members)):
             if (record := self._store.access.member(name)) is None:
@@ -122,8 +131,11 @@ class RollCall:
         self._next_end_ns = next_end_ns
 
     async def _end_former_members(self) -> None:
-        """Ends the records of servers without a lease and of silent replicas. Every server keeps the time, so that a change of the leader
-        does not restart it. The time of the log would not do: it advances only with a write."""
+        """Removes the records of servers without a lease, and of silent replicas.
+
+        Every server runs the timers, so that a change of leader does not reset them. The log's time cannot be used, because it advances
+        only with a write.
+        """
         configuration, store = await self._consensus.get_configuration(), self._store
         records = {
             name: record.modify_index
@@ -150,14 +162,18 @@ class RollCall:
                 log.info("removed a server that has had no lease for an hour", extra={"node": name})
 
     def _end_of(self, record: Token) -> int:
-        """No report is noted before the log has the secrets. A record from a backup has the time of another log."""
+        """Returns when a client's record expires, in the log's time.
+
+        The lifetime starts no earlier than when this log got its secrets. Before that no report is recorded, and a record from a backup has
+        the time of another log.
+        """
         known, secrets = membership_of(self._store, record), next(iter(self._store.access.secrets), None)
         if known.is_server or known.is_edge or secrets is None:
             return NEVER_NS
         return max(known.seen_ns, secrets.since_ns) + self._lifetime_ns
 
     async def _report_strangers(self, present: object) -> None:
-        """A joining node gets as much time as a node that gossip misses."""
+        """Reports the strangers as a trouble. A joining node first gets the same grace period as a node that is missing from gossip."""
         members = self._members
         if present != self._listened:
             alive = [each for each in members.members.values() if each.status is MemberStatus.ALIVE]

@@ -1,4 +1,9 @@
-"""Keeps the secrets of the cluster in the log, and leads their changes. The files of each node follow them."""
+"""Keeps the cluster secrets (CA and gossip keys) in the replicated log, and drives their rotation.
+
+Each version of the secrets has an *epoch*. Nodes fetch it from the admission port, and confirm it in their *reports*. The leader takes the
+next step of a rotation once all *followers* (the voters and the live members) have confirmed the current epoch. See
+docs/design/admission.md#secret-rotation. An *authority* is a CA.
+"""
 
 from __future__ import annotations
 
@@ -34,11 +39,11 @@ from rostra.errors import NotReady, RostraError, Unsupported
 log = logging.getLogger("rostra.catalog")
 
 LOOK_S: Final = 0.25
-"""While something is left to do. It grows by this for each thousand members."""
+"""The pause between attempts while work remains. It grows by this amount for every thousand members."""
 REFUSED_S: Final = 5.0
 """The pause after the log has refused the first secrets, because a server that gossip does not show is too old."""
 STUCK_S: Final = 120.0
-"""A step that takes longer is a trouble. 5,000 clients spread their reports over 50 s."""
+"""A step that takes longer than this is reported in ``rostra status``. 5,000 clients spread their reports over 50 s."""
 STUCK: Final = "change_waits"
 
 _EPOCH: Final = Gauge("rostra_secrets_epoch", "The epoch of the gossip keys and the CA in the Raft log; 0: it has none")
@@ -46,7 +51,7 @@ _WAITING: Final = Gauge("rostra_secrets_waiting_nodes", "On the leader, the node
 
 
 class SecretsSettings(Struct, frozen=True):
-    """``with_new_authority`` takes the first step of a change of the authority. ``on_disk`` reads the secrets in this server's files."""
+    """``with_new_authority`` performs the first step of a CA rotation. ``on_disk`` reads the secrets from this server's files."""
 
     with_new_authority: Callable[[ClusterSecrets], ClusterSecrets]
     certificate_lifetime_s: float
@@ -54,14 +59,14 @@ class SecretsSettings(Struct, frozen=True):
 
 
 class SecretsKeeper:
-    """Runs on every server. At rest it only waits for a change of the log or of the leader."""
+    """Maintains the secrets on one server, and rotates them if it is the leader. When idle, it waits for the log or leader to change."""
 
     def __init__(
         self, parts: CatalogParts, members: MemberTracker, consensus: ConsensusClient, gossip: GossipClient, settings: SecretsSettings
     ) -> None:
         self.settings = settings
         self.in_files: ClusterSecrets | None = None
-        """The secrets in this server's files, kept fresh while the log has none. None: they could not be read."""
+        """The secrets in this server's files, reread as long as the log has none. None if they could not be read."""
         with suppress(RostraError):
             self.in_files = settings.on_disk()
         self._parts = parts
@@ -71,26 +76,26 @@ class SecretsKeeper:
         self._changed = asyncio.Event()
         self._announced = 0
         self._finished = 0
-        """The epoch that all followers have, if no change is under way."""
+        """The epoch that all followers have, if no rotation is in progress."""
         self._served: tuple[tuple[bytes, ...], set[str]] = ((), set())
-        """Gossip keys, and the clients of version 0.3 that have them."""
+        """The gossip keys that were last pushed, and the clients of version 0.3 that have received them."""
         self._step_since = (0, 0.0)
         self._patience = Patience(settings.certificate_lifetime_s / 2)
         self._lost: ClusterSecrets | None = None
-        """Secrets that the log has lost, until it has them again."""
+        """The secrets that the log has lost, until they are stored again."""
 
     @property
     def present(self) -> ClusterSecrets | None:
         return self._parts.driver.state.store.access.cluster_secrets
 
     def why_none(self) -> str:
-        """Why the log has no secrets."""
+        """Returns why the log has no secrets."""
         if older := self._older_servers():
             return f"the secrets can be changed when all servers have version 0.4: upgrade {', '.join(older)}"
         return "the leader has not stored the secrets yet: all servers must be running version 0.4 or later"
 
     async def followers(self) -> list[Follower]:
-        """Only if there are secrets. They describe the state at the return."""
+        """Returns the followers with their current state. Raises ``NotReady`` if gossip is unavailable or the log has no secrets."""
         voters = [each.node_name for each in (await self._consensus.get_configuration()).members if each.voter]
         if not self._members.is_current or (secrets := self.present) is None:
             raise NotReady("the leader cannot reach its gossip")
@@ -99,14 +104,16 @@ class SecretsKeeper:
         found = followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
         for name in self._patience.look(secrets.epoch, found, self._reported, time.monotonic()):
             log.warning("a client does not take the new secrets: going on as if it were off", extra={"node": name, "epoch": secrets.epoch})
-        if not all(each.has_keys for each in found):  # for example a client of version 0.3 that has come since
+        if not all(each.has_keys for each in found):  # for example a client of version 0.3 that has joined since
             self._finished = 0
             self._changed.set()
         return found
 
     def split(self, followers: Sequence[Follower]) -> tuple[list[Follower], list[Follower]]:
-        """Takes the result of ``followers``. Returns those that a change waits for, and the clients that it treats as off. These stay
-        listed when they fail in gossip, as a new key makes them do."""
+        """Splits the result of ``followers`` into the nodes that a rotation waits for, and the clients that it skips as too slow.
+
+        Skipped clients stay listed even when they fail in gossip, which a new key causes.
+        """
         skipped, living = self._patience.skipped, {each.name: each for each in followers}
         awaited = [each for each in followers if each.is_server or each.name not in skipped]
         others = (living.get(name) or Follower(name, is_alive=False, epoch=self._reported(name) or 0) for name in sorted(skipped))
@@ -117,7 +124,7 @@ class SecretsKeeper:
         return None if record is None else record.membership.epoch if record.membership else 0
 
     async def write(self, secrets: ClusterSecrets) -> int:
-        """Stores the secrets that follow those of their epoch. Returns the log index. Raises ``Conflict`` if others were quicker."""
+        """Stores ``secrets`` under the next epoch, and returns the log index. Raises ``Conflict`` if another write came first."""
         index = await self._parts.writes.write(SetSecrets(replace(secrets, epoch=secrets.epoch + 1)))
         steps = {"gossip_step": gossip_step(secrets), "authority_step": int(secrets.trusts_former)}
         log.info("stored the secrets of the cluster", extra={"epoch": secrets.epoch + 1, **steps})
@@ -155,7 +162,7 @@ class SecretsKeeper:
             await asyncio.sleep(pause_s)
 
     async def _do_what_is_due(self) -> bool:
-        """Returns whether nothing is left to do."""
+        """Does the work that is due, and returns whether none is left."""
         secrets, is_leader = self.present, self._parts.leadership.current.is_leader
         if secrets is None:
             self.in_files = await on_disk(self.settings.on_disk)
@@ -186,8 +193,11 @@ class SecretsKeeper:
         return sorted(each.name for each in servers if each.status is not MemberStatus.LEFT and is_before_reports(each.tags))
 
     async def _store_first(self) -> None:
-        """Brings the files of the leader into the log. Until then, keys are changed by gossip. So a leader whose gossip has not met the
-        others may have missed a change, and waits."""
+        """Writes the secrets from the leader's files to the log.
+
+        Until then, gossip keys are changed through gossip. A leader whose gossip has not met the other servers may have missed such a
+        change, and waits.
+        """
         if not self._members.is_current or self._older_servers():
             return
         if self._members.settled or len((await self._consensus.get_configuration()).members) == 1:
@@ -197,14 +207,16 @@ class SecretsKeeper:
                 await self.write(self.in_files)
 
     async def _store_lost(self) -> bool:
-        """Brings the files of this server into a log that was put back, as by a restore of etcd: the nodes no longer trust its secrets,
-        and these may have leaked. An epoch can only rise by one. It must pass the former one, so that every node reports. Returns whether
-        the log was behind the files."""
+        """Writes this server's secrets to a log that was rolled back, such as by an etcd restore. Returns whether the log was behind.
+
+        The nodes no longer trust the log's older secrets, which may also have leaked. Each write raises the epoch by one, so this repeats
+        until the epoch exceeds the former one, which makes every node report.
+        """
         newest = self._lost or await on_disk(self.settings.on_disk)
         if self._lost is None:
             if self._epoch >= newest.epoch:
                 return False
-            await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)  # a catalog that starts passes through the old epochs
+            await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)  # a starting catalog replays the old epochs
             if 0 < self._epoch < newest.epoch:
                 log.warning("the log has older secrets than this server: storing those of the server", extra={"epoch": self._epoch})
                 self._lost = newest

@@ -1,4 +1,9 @@
-"""SecretsService: judges the caller, and takes the steps that an operator asks for. Converts between proto and domain types."""
+"""SecretsService, which ``rostra rotate`` and ``rostra secrets`` call to inspect, rotate and export the cluster secrets.
+
+It checks the caller's permissions, writes the audit log, and starts the requested change; ``SecretsKeeper`` then completes it. The
+*authority* is the CA, ``seal_to`` is the key that encrypts backups, and *followers* are the nodes that must confirm each step of a
+rotation.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +54,10 @@ NOT_ADMITTING: Final = "this cluster does not keep its secrets: only a secure cl
 
 
 class SecretsServicer(Servicer, SecretsServiceServicer):
-    """``keeper`` is None unless the cluster admits its nodes. If there are secrets, a follower passes each change to the leader, once."""
+    """Serves SecretsService. ``keeper`` is None unless this is a secure cluster.
+
+    Once the log has secrets, a server that is not the leader forwards each change to the leader, without retrying.
+    """
 
     def __init__(
         self,
@@ -182,7 +190,8 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         return secrets_pb2.ExportSecretsResponse(cluster_file=file.text)
 
     def _management_token(self, caller: Caller) -> Token:
-        """The caller's token, if it is fit for ``admin.env``."""
+        """Returns the caller's token if it is suitable for ``admin.env``: a permanent management token. Raises ``PermissionDenied`` if
+        not."""
         caller.require(Resource.ACL, Level.WRITE)
         self._secrets()
         access = self._state.store.access
@@ -203,7 +212,8 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         return await self._access.caller()
 
     def _is_for_leader(self) -> bool:
-        """Without secrets, the leader may be too old to answer."""
+        """Whether the request must go to the leader. Until the log has secrets it does not, because the leader may be too old to serve
+        it."""
         return self._state.store.access.cluster_secrets is not None and not self._leader.is_here
 
     async def _at_leader(self, method: str, request: Any, context: Any) -> Any:
@@ -215,7 +225,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             CLIENT.reset(before)
 
     def _secrets(self) -> tuple[SecretsKeeper, ClusterSecrets]:
-        """Raises ``Conflict`` if the log has none."""
+        """Returns the keeper and the current secrets. Raises ``Conflict`` if the log has none."""
         if self._keeper is None:
             raise Conflict(NOT_ADMITTING)
         if (secrets := self._keeper.present) is None:

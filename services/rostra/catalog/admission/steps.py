@@ -1,6 +1,7 @@
-"""The steps of a change of secrets, and whom each waits for (docs/design/admission.md#secret-rotation). Pure.
+"""The steps of a rotation of the cluster secrets, and the nodes that each waits for (docs/design/admission.md#secret-rotation).
 
-The functions keep the epoch. The caller raises it when it writes the result.
+A step is taken once all *followers* (the voters and the live members) have confirmed the previous one. The functions perform no I/O, and
+leave the *epoch* (the generation number of the secrets) unchanged. The caller raises it when it writes the result.
 """
 
 from __future__ import annotations
@@ -22,18 +23,18 @@ from rostra.errors import BadRequest, Conflict
 
 KEY_SIZES: Final = (16, 24, 32)
 MAX_KEYS: Final = 16
-"""For single steps. A client of version 0.3 lists its keys in one packet."""
+"""The limit for keys that are installed one by one. A client of version 0.3 must list its keys in one packet."""
 
 
 def with_new_key(secrets: ClusterSecrets, key: bytes) -> ClusterSecrets:
-    """Begins a change of the gossip key. The key of a change under way is given up, at once if nobody encrypts with it yet."""
+    """Starts a rotation of the gossip key. A rotation in progress is abandoned, and its key dropped unless it is already the primary."""
     primary, *others = secrets.gossip_keys
     kept = (each for each in others if each != secrets.next_gossip_key)
     return replace(secrets, gossip_keys=(primary, *kept, key), next_gossip_key=key)
 
 
 def with_single_step(secrets: ClusterSecrets, action: KeyAction, key: bytes, followers: Sequence[Follower]) -> ClusterSecrets:
-    """Installs, uses or removes one key. Raises ``Conflict`` if that could cut off a member."""
+    """Installs, uses or removes one key. Raises ``Conflict`` if that could disconnect a member."""
     keys, others = secrets.gossip_keys, tuple(each for each in secrets.gossip_keys if each != key)
     if len(key) not in KEY_SIZES:
         raise BadRequest(f"key: a gossip key has 16, 24 or 32 bytes, this one has {len(key)}", field="key")
@@ -54,12 +55,12 @@ def with_single_step(secrets: ClusterSecrets, action: KeyAction, key: bytes, fol
 
 
 def gossip_step(secrets: ClusterSecrets) -> int:
-    """As in secrets.proto."""
+    """Returns the step of the gossip key's rotation: 0 for none, 1 while the new key is installed, 2 while it is the primary."""
     return 0 if not secrets.next_gossip_key else 2 if secrets.gossip_keys[0] == secrets.next_gossip_key else 1
 
 
 def next_step(secrets: ClusterSecrets, followers: Sequence[Follower]) -> ClusterSecrets:
-    """Advances each change whose present step all have taken. The two changes do not wait for each other."""
+    """Advances each rotation whose current step all followers have confirmed. The gossip key and the CA do not wait for each other."""
     key = secrets.next_gossip_key
     if key and all(each.has_keys for each in followers):
         if gossip_step(secrets) == 1:
@@ -74,10 +75,11 @@ def next_step(secrets: ClusterSecrets, followers: Sequence[Follower]) -> Cluster
 def followers_of(
     store: Store, members: Mapping[str, Member], voters: Collection[str], served: Collection[str], renews_after_ns: int, now_ns: int
 ) -> list[Follower]:
-    """The voters and the living members, in order of name. ``served`` has the clients of version 0.3 that have the present keys.
+    """Returns the voters and the live members, sorted by name. ``served`` has the clients of version 0.3 that have the current keys.
 
-    A node also lives while the catalog says so, because the gossip of a new leader may not know it yet. A stranger under the name
-    of a member that is off would hold up the very change that shuts it out."""
+    A node also counts as live while the catalog says so, because a new leader's gossip may not know it yet. A gossip member that was not
+    admitted does not count: under the name of an offline member, it could block the very rotation that locks it out.
+    """
     secrets = store.access.cluster_secrets
     assert secrets is not None
     known = {fold(each.name): each for each in members.values()}
@@ -92,7 +94,7 @@ def followers_of(
         if (record := store.access.member(name)) is None and key not in voting:
             continue
         noted = (record and record.membership) or Membership()
-        if noted.is_edge and key not in voting:  # its token can write a node with a serfHealth
+        if noted.is_edge and key not in voting:  # a replica's token can register a node with a serfHealth check
             continue
         is_server, is_current = noted.is_server or key in voting, noted.epoch == secrets.epoch
         if not (is_server or noted.fetches_keys) and key in known and is_before_reports(known[key].tags):

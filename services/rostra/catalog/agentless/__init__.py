@@ -1,11 +1,14 @@
-"""Services, checks and sessions on virtual nodes, for the clients of gateway replicas (docs/design/agentless.md).
+"""Services, checks and sessions of applications that have no agent (docs/design/agentless.md).
 
-``servicer``    AgentlessService: passes a request to the leader
+Such an application talks to a gateway replica, a gateway without a node of its own. Its records are stored on a virtual node, a catalog
+node without an agent, and the leader does the agent's work for them.
+
+``servicer``    AgentlessService: forwards a request to the leader
 ``registry``    the leader's handling of each request
-``node_view``   one virtual node, in the form that the rules of the agent API read
+``node_view``   presents one virtual node to the validation and permission rules of the agent API
 ``plans``       turns a registration into a command
 ``writes``      orders the writes of each instance, and enforces the limits
 ``timers``      the deadlines and unwritten outputs of TTL checks
-``expiry``      writes what is due: a critical status, or the removal of an instance or an empty node
+``expiry``      acts on expired timers: marks a check critical, or removes an instance or an empty node
 ``settings``    the limits
 """

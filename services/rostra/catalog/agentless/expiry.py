@@ -1,4 +1,8 @@
-"""Writes what the timers of virtual nodes make due. ``SessionExpiry`` drives it, with the clock that stops during an outage."""
+"""Acts on the expired timers of virtual nodes, which hold the services of applications that have no agent.
+
+The leader marks a TTL check critical when its heartbeats stop, removes an instance that has been critical for too long, and removes an
+empty node. ``SessionExpiry`` calls ``step`` with a clock that stops during an outage, so an outage expires nothing.
+"""
 
 from __future__ import annotations
 
@@ -30,14 +34,17 @@ from rostra.common.model.virtual_nodes import REPORT_S, with_id
 log = logging.getLogger("rostra.catalog")
 
 MAX_WRITES: Final = 64
-"""Most pending writes, so that a mass expiry neither stalls the event loop nor crowds out clients."""
+"""Maximum number of pending writes, so that a mass expiry neither stalls the event loop nor crowds out clients."""
 PAUSE_S: Final = 0.05
 """Timers that are due within this time are handled together."""
 RETRY_S: Final = 1.0
 
 
 class VirtualExpiry:
-    """Implements ``LeaderTimers``."""
+    """Proposes a write for each expired timer. Implements ``LeaderTimers``.
+
+    ``presence`` tracks the gateway replicas, which relay the applications' heartbeats to the leader.
+    """
 
     def __init__(self, timers: VirtualTimers, writes: OrderedWrites, presence: Presence) -> None:
         self._presence = presence
@@ -50,9 +57,11 @@ class VirtualExpiry:
         self._presence.restart()
 
     def is_behind(self) -> bool:
+        """Whether heartbeats currently reach the leader late."""
         return self._presence.health(asyncio.get_running_loop().time()).delay_ms > 0
 
     def step(self, store: Store, term: int, now: float) -> float | None:
+        """Handles a batch of due timers. Returns the time of the next step, or None if there are no virtual nodes."""
         self._presence.observe(asyncio.get_running_loop().time())
         has_more = self._timers.follow(store, now)
         due = islice(self._timers.queue.due(now), STEP)
@@ -60,13 +69,14 @@ class VirtualExpiry:
             check = self._timers.refresh(store, key, now)
             if not key[1]:
                 self._sweep(store, key[0], term)
-            elif check is not None and key not in self._timers.queue:  # otherwise it has just changed
+            elif check is not None and key not in self._timers.queue:  # a check that is queued again has just changed
                 self._expire(store, key, check, term, now)
         if has_more:
             return now
         return max(self._timers.queue.next_end or now + SWEEP_S, now + PAUSE_S) if store.virtual.nodes else None
 
     def _expire(self, store: Store, key: Key, check: Check, term: int, now: float) -> None:
+        """Marks an expired check critical. If it is already critical, removes its instance."""
         is_critical = check.status is HealthStatus.CRITICAL
         if is_critical and not (check.service_id and check.definition.deregister_critical_service_after_s > 0):
             return
@@ -86,7 +96,7 @@ class VirtualExpiry:
         self._write(store, key[0], ids, command, term, partial(_report, check, self._presence))
 
     def _sweep(self, store: Store, node: str, term: int) -> None:
-        """Removes a node that is empty, and gives an ID to one that version 0.7 has stored."""
+        """Removes the node if it is empty. Otherwise assigns an ID if it has none, as with nodes stored by version 0.7."""
         usage, stored = store.virtual.nodes.get(node), store.nodes.get(node)
         if usage is None or stored is None:
             return

@@ -1,4 +1,8 @@
-"""One virtual node of the store, in the form that the rules of the agent API read."""
+"""Presents one virtual node of the store to the validation and permission rules of the agent API.
+
+A virtual node holds the services of applications that have no agent. With this adapter, the leader applies the same rules to it as an agent
+does to its own node.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +17,15 @@ from rostra.common.rpc.pages import entries_behind
 from rostra.errors import Conflict
 
 CHUNK: Final = 32
+"""Number of records that a listing reads from the store at a time."""
 R = TypeVar("R", Service, Check)
 
 
 class NodeView:
-    """Implements ``NodeState``. The node need not exist yet. IDs are compared and sorted without case, as in the catalog.
+    """The services and checks of one virtual node, which need not exist yet. Implements ``NodeState``.
 
-    ``with_output`` adds the latest output to a listed check. ``age_s`` returns how long a check has been registered at least.
+    IDs are compared and sorted case-insensitively, as in the catalog. ``with_output`` adds the latest heartbeat output to a listed check.
+    ``age_s`` returns a lower bound for how long a check has been registered.
     """
 
     def __init__(
@@ -61,6 +67,7 @@ class NodeView:
         return (self._with_output(checks[check_id]) for check_id in sorted(checks) if check_id > fold(after))
 
     def _after(self, table: Table[Key, R], after: str) -> Iterator[R]:
+        """Yields this node's records whose IDs sort after ``after``, in order."""
         for (node, _), record in entries_behind(lambda key: table.behind(key, CHUNK), (self.node.name, fold(after))):
             if node != self.node.name:
                 return

@@ -1,4 +1,9 @@
-"""Turns a registration on a virtual node into a command, with the rules that apply in addition to an agent's. Changes nothing."""
+"""Turns a registration on a virtual node into a command for the log. Changes nothing itself.
+
+A virtual node holds the services of applications that register at a gateway replica instead of an agent. Applications can share a node, so
+rules apply in addition to an agent's: an instance may take over the service ID or a check ID of another only if that one, its predecessor,
+appears to be dead. Active checks (HTTP, TCP and so on) are executed by runners, agents that run checks for other nodes.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +50,7 @@ class Plan(Struct, frozen=True):
 
 
 def plan_service(view: NodeView, service: Service, checks: Sequence[Check], *, replace_checks: bool) -> Plan | None:
-    """Plans the registration of a service and checks that an agent would accept. Returns None if nothing changes."""
+    """Plans the registration of a service with its checks, which have passed an agent's validation. Returns None if nothing changes."""
     for field, name in (("Name", service.name), ("ID", service.id)):
         if fold(name) in (CONSUL_SERVICE, RUNNER_SERVICE):
             raise BadRequest(f'{field} "{name}" is reserved for agents', field=field)
@@ -63,16 +68,20 @@ def plan_service(view: NodeView, service: Service, checks: Sequence[Check], *, r
 
 
 def plan_check(view: NodeView, service: Service, check: Check) -> Plan | None:
-    """Plans one more check, or maintenance, for a registered service."""
+    """Plans the addition of a check, which may be a maintenance check, to a registered service."""
     return _plan(view, service, [check if check.type == MAINTENANCE else _supported(check)])
 
 
 def has_moved(view: NodeView, old: Service, new: Service) -> bool:
+    """Whether ``new`` has a different effective address than ``old``."""
     return (old.address or view.node.address) != (new.address or view.node.address)
 
 
 def _describe_rival(view: NodeView, old: Service, new: Service) -> str:
-    """Says why ``old`` must stay. Returns an empty text if it is a dead predecessor of ``new``, or nothing shows that it runs."""
+    """Describes ``old`` for an error message if ``new`` must not replace it.
+
+    Returns an empty string if ``old`` may be replaced: it is a dead predecessor of ``new``, or nothing shows that it is running.
+    """
     if fold(old.name) != fold(new.name):
         return "an instance of another service"
     checks = view.checks_of(old.id)
@@ -85,6 +94,7 @@ def _describe_rival(view: NodeView, old: Service, new: Service) -> str:
 
 
 def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_checks: bool = False, is_move: bool = False) -> Plan | None:
+    """Compares the requested service and checks with the stored ones, and returns the command that makes them equal."""
     node = view.node.name
     present = {fold(check.check_id): check for check in view.checks_of(service.id)}
     before = {} if is_move else present
@@ -104,7 +114,7 @@ def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_
     changed = tuple(check for check in placed if not _is_stored(check, kept.get(fold(check.check_id))))
     removals = [Deregistration(node, check_id=check.check_id) for key, check in before.items() if key not in kept]
     removals += (Deregistration(node, service_id) for service_id in predecessors)
-    if is_move:  # also ends the sessions that depend on the old instance
+    if is_move:  # also invalidates the sessions that depend on the old instance
         removals.append(Deregistration(node, service.id))
     old = view.service(service.id)
     if _is_stored(service, old) and not changed and not removals:
@@ -124,7 +134,10 @@ def _is_failing(check: Check) -> bool:
 
 
 def _dead_owners(view: NodeView, service: Service, checks: Sequence[Check]) -> tuple[str, ...]:
-    """Returns the IDs of the instances that have these check IDs. Raises ``Conflict`` unless all are dead predecessors of ``service``."""
+    """Returns the IDs of the instances that own these check IDs.
+
+    Raises ``Conflict`` unless all of them are dead predecessors of ``service``.
+    """
     taken = [stored for check in checks if (stored := view.check(check.check_id)) is not None]
     for check in taken:
         owner = view.service(check.service_id)
@@ -151,7 +164,10 @@ def _supported(check: Check) -> Check:
 
 
 def _with_status(view: NodeView, service: Service, check: Check, old: Check | None) -> Check:
-    """Keeps the status of an existing check. A new definition that nothing can run is critical."""
+    """Returns the check with the status to store. An existing check keeps its status.
+
+    A new or changed active check is critical if no runner is available for it.
+    """
     if is_active(check) and (old is None or old.definition != check.definition):
         group = group_of(view.store.nodes.get(view.node.name) or view.node)
         if not passing_runners(view.store.instances(RUNNER_SERVICE)).get(group):
@@ -163,10 +179,11 @@ def _with_status(view: NodeView, service: Service, check: Check, old: Check | No
 
 
 def _targets_loopback(check: Check) -> bool:
-    """Judges only the text. A runner also resolves names and follows redirects."""
+    """Whether the check's target is a loopback address. Inspects only the text; a runner also resolves names and follows redirects."""
     hosts = (_HOST.match(target) for kind in RUN_KINDS if (target := getattr(check.definition, kind)))
     return any(host is not None and is_loopback(host[1].strip("[]") or "localhost") for host in hosts)
 
 
 def _is_stored(new: R, old: R | None) -> bool:
+    """Whether ``old`` equals ``new`` apart from the log indexes."""
     return old is not None and replace(new, create_index=old.create_index, modify_index=old.modify_index) == old

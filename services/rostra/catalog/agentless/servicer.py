@@ -1,4 +1,8 @@
-"""AgentlessService. Any server reads services; all other requests go to the leader."""
+"""Implements AgentlessService, through which gateway replicas serve applications that have no agent.
+
+The applications' services and checks are stored on virtual nodes. Any server handles reads of services; all other requests are forwarded to
+the leader. Each replica also sends a periodic report, which shows that it is connected and carries a batch of TTL heartbeats.
+"""
 
 from __future__ import annotations
 
@@ -39,13 +43,13 @@ from rostra.v1.common_pb2 import ConnectedReplica
 ATTEMPT_S: Final = 2.0
 """How long a follower waits for the leader before it tries again, perhaps with a new leader."""
 CHANGE_ATTEMPT_S: Final = HOLD_S + 1
-"""The same for a change, which may wait in the leader's write queue for the hold time."""
+"""The same timeout for a write, which may wait in the leader's write queue for up to ``HOLD_S``."""
 MAX_REPORT_BYTES: Final = 512
 MAX_DELAY_S: Final = 86_400.0
 
 
 class AgentlessServicer(Servicer, AgentlessServiceServicer):
-    """A request's field, its response's field and the method of ``Registry`` have the same name."""
+    """Dispatches by name: a request's oneof field, its response's field and the method of ``Registry`` have the same name."""
 
     def __init__(self, parts: CatalogParts, registry: Registry, heartbeats: Heartbeats) -> None:
         super().__init__(parts)
@@ -94,7 +98,10 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         return response
 
     async def _is_admitted(self) -> bool:
-        """Whether the caller may slow the timers. The port also admits agents, and the anonymous token if DNS uses it."""
+        """Whether the caller may slow down the TTL timers by reporting that its heartbeats are delayed.
+
+        Reaching this port is not enough, because it also accepts agents, and the anonymous token if DNS uses it.
+        """
         try:
             caller = await self._access.caller()
         except PermissionDenied:
@@ -119,6 +126,8 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         return await self._ask_leader(method, request, here, attempt_s)
 
     async def _ask_leader(self, method: str, request: Any, here: Callable[[], Awaitable[Any]], attempt_s: float) -> Any:
+        """Calls ``here`` if this server is the leader. Otherwise forwards the request to the leader."""
+
         async def there(channel: aio.Channel) -> Any:
             before = CLIENT.set(client_addresses()[0])  # for the leader's audit log
             try:
@@ -131,7 +140,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
 
     @asynccontextmanager
     async def _until_another_leader(self) -> AsyncIterator[None]:
-        """Ends the block with ``NotLeader`` after an election, so that a frozen leader does not use up the hold time."""
+        """Interrupts the block with ``NotLeader`` when another leader is elected, so that a frozen leader does not use up the timeout."""
         leader = self._leadership.current.leader
 
         def notice() -> None:

@@ -1,4 +1,4 @@
-"""The limits of virtual nodes."""
+"""The limits of virtual nodes, which hold the services of applications that have no agent."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from msgspec import Struct
 from rostra.common.agent_api.rules import CHECK_OUTPUT_MAX_SIZE
 
 MAX_CHECKS: Final = 16
-"""For one instance, not counting maintenance."""
+"""Maximum number of checks of one instance, not counting its maintenance check."""
 
 
 class AgentlessSettings(Struct, frozen=True, kw_only=True):
-    """The leader's values apply."""
+    """The settings for virtual nodes. Only the values on the current leader take effect."""
 
     max_instances: int = 10_000
     max_nodes: int = 10_000

@@ -1,7 +1,7 @@
-"""The leader's writes to virtual nodes.
+"""Orders the leader's writes to virtual nodes, which hold the services of applications that have no agent.
 
-A request is decided from the store, so no other write to its instance may be pending. A write therefore holds its IDs, and its share of the
-limits, until its outcome is known, even if the client has left.
+The leader plans each write from the store, so no other write to the same instance may be pending. A write therefore locks its service and
+check IDs, and reserves its share of the limits, until its outcome is known, even if the client has disconnected.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from rostra.common.model.authors import Author
 from rostra.errors import BadRequest, Busy, RostraError
 
 WHOLE_NODE: Final = "\0"
-"""Held while a node is changed or removed. No ID can contain this character."""
+"""The pseudo ID that is locked while a node is changed or removed. No real ID can contain this character."""
 
 
 class _Pending(Struct):
@@ -34,7 +34,7 @@ class _Pending(Struct):
 
 
 class OrderedWrites:
-    """Call ``blocker``, decide, and call ``start`` without an await in between."""
+    """The pending writes of all virtual nodes. Call ``blocker``, plan the write and call ``start`` with no await in between."""
 
     def __init__(self, writer: CommandWriter, settings: AgentlessSettings) -> None:
         self._writer = writer
@@ -47,14 +47,14 @@ class OrderedWrites:
         return node in self._pending
 
     def blocker(self, node: str, ids: Iterable[str]) -> asyncio.Future[CommandOutcome] | None:
-        """Returns a pending write that holds one of these IDs, or the node."""
+        """Returns a pending write that has locked one of these IDs or the whole node, or None."""
         pending = self._pending.get(node)
         if pending is None:
             return None
         return next((pending.by_id[each] for each in (WHOLE_NODE, *map(fold, ids)) if each in pending.by_id), None)
 
     def check_limits(self, view: NodeView, plan: Plan) -> None:
-        """Raises an error that names the setting if the plan adds something for which there is no room."""
+        """Raises an error that names the setting if the plan would exceed a limit."""
         node, index, settings = view.node.name, view.store.virtual, self._settings
         if plan.instances:
             _require_room("agentless.max_instances", settings.max_instances, index.instances + self._new_instances)
@@ -69,7 +69,8 @@ class OrderedWrites:
     def start(
         self, view: NodeView, ids: Iterable[str], plan: Plan, *, term: int, author: Author, request_id: bytes = b""
     ) -> asyncio.Future[CommandOutcome]:
-        """Proposes the command. The result includes any error. Await it with ``asyncio.shield``."""
+        """Locks ``ids`` and proposes the command. Returns a future of the outcome, which includes any error. Await it with
+        ``asyncio.shield``."""
         node = view.node.name
         done: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
         held = dict.fromkeys(map(fold, ids), done)

@@ -1,4 +1,4 @@
-"""The audit log of the writes of clients.
+"""The audit log, which records the clients' writes.
 
 ``audit_log``   records each write where it is authorized
 ``lines``       builds the lines, pure

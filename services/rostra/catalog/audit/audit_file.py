@@ -1,5 +1,8 @@
-"""The file of the audit log. Lines wait in a queue, and a thread writes them, so a slow disk delays no write of a client. While the file
-cannot be written, the queue keeps them. If it is full, later lines are lost, counted and logged."""
+"""Writes the audit log to its file.
+
+Lines wait in a queue and a thread writes them, so a slow disk does not delay clients. While the file cannot be written, the lines stay in
+the queue. If the queue is full, further lines are dropped; the loss is counted and logged.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +23,17 @@ log = logging.getLogger("rostra.audit")
 
 MAX_QUEUE_BYTES: Final = 16 * 1024 * 1024
 MAX_BATCH_BYTES: Final = 64 * 1024
-"""Most bytes that are written at once, unless a single line has more."""
+"""Maximum size of one write to the file, unless a single line is longer."""
 TRY_AGAIN_S: Final = 1.0
 STOP_S: Final = 2.0
 """How long a stopping catalog waits for the last lines to be written."""
 
 
 class AuditSettings(Struct, frozen=True):
-    """Where the audit log is, and when it is rotated; 0: no limit. ``rotate_max_files`` old files are kept: 0 keeps all, -1 none."""
+    """The path of the audit log, and when it is rotated. A size or duration of 0 means no limit.
+
+    ``rotate_max_files`` is the number of old files to keep: 0 keeps all, and -1 keeps none.
+    """
 
     path: Path
     rotate_bytes: int = 0
@@ -37,7 +43,7 @@ class AuditSettings(Struct, frozen=True):
 
 
 class AuditFile:
-    """Call ``append`` from the event loop, while ``run`` runs."""
+    """The queue and the file. Call ``open`` first, then ``append`` from the event loop while ``run`` is running."""
 
     def __init__(self, settings: AuditSettings) -> None:
         self._settings = settings
@@ -45,7 +51,8 @@ class AuditFile:
         self._lines: deque[bytes] = deque()
         self._more = asyncio.Event()
         self._lost = 0
-        self._queued_bytes = 0  # only the event loop changes this one, and only the thread the next, so they need no lock
+        # Only the event loop changes _queued_bytes, and only the thread changes _written_bytes, so they need no lock.
+        self._queued_bytes = 0
         self._written_bytes = 0
         self._batch = b""
         self._is_begun = False
@@ -65,14 +72,14 @@ class AuditFile:
         self._more.set()
 
     async def open(self) -> None:
-        """Opens the file. Raises ``Unavailable`` if that fails: an agent that must record all writes does not begin without it."""
+        """Opens the file. Raises ``Unavailable`` if that fails: an agent that must record all writes does not start without it."""
         try:
             await on_disk(self._open)
         except OSError as error:
             raise Unavailable(f"the audit log {self._settings.path} cannot be written: {(error.strerror or str(error)).lower()}") from None
 
     async def run(self) -> None:
-        """Writes lines until cancelled, and then those that are left."""
+        """Writes lines until cancelled, then flushes the queue and closes the file."""
         loop, thread = asyncio.get_running_loop(), DiskThreads(1, "audit log")
         try:
             while True:

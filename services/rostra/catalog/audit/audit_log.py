@@ -1,7 +1,7 @@
-"""Records the writes of clients, each one where it is decided whether the client may do it (``audit`` has the lines).
+"""Records the clients' writes in the audit log, at the point where each write is authorized. ``lines`` formats the entries.
 
-A write that was neither done nor refused, because there is no leader for example, has no line. A client that loses its connection repeats
-the write, perhaps through another server. Then both attempts have a line, with the same ID.
+A write that was neither attempted nor denied, for example because there is no leader, gets no line. A client that loses its connection
+repeats the write, perhaps through another server. Both attempts then get a line, with the same ID.
 """
 
 from __future__ import annotations
@@ -26,8 +26,11 @@ CLIENT_LEFT: Final = CommandOutcome(0, UnknownOutcome("the client left before th
 
 
 class AuditLog:
-    """``append`` stores a line; without it, nothing is recorded. ``caller_now`` finds the caller with a token, or None. ``clock_ns``
-    returns nanoseconds since 1970."""
+    """Creates the audit lines of writes.
+
+    ``append`` stores a line; without it, nothing is recorded. ``caller_now`` returns the caller for a token's secret, or None. ``clock_ns``
+    returns nanoseconds since 1970. ``is_secret`` returns whether a string is the secret of a token.
+    """
 
     def __init__(
         self,
@@ -43,7 +46,7 @@ class AuditLog:
         self._append = append
 
     def record(self, write: Command | Change, request_id: bytes = b"") -> Recording:
-        """Records a write of the present task. An error that leaves the block is recorded as well::
+        """Records a write of the current task. An error that leaves the block is recorded as well::
 
         with audit.record(command, header.request_id) as recording:
             recording.outcome = CommandOutcome(await writes.write(command))
@@ -70,7 +73,8 @@ class AuditLog:
 
 
 class Recording:
-    """What ``AuditLog.record`` returns. Set ``outcome`` after the write. This class itself records nothing."""
+    """The context manager that ``AuditLog.record`` returns. Set ``outcome`` after the write. This base class records nothing, and is used
+    when auditing is off."""
 
     __slots__ = ("outcome",)
 
@@ -85,7 +89,7 @@ class Recording:
 
 
 class TaskRecording(Recording):
-    """Records a write of the present task."""
+    """Records a write of the current task."""
 
     __slots__ = ("_audit", "_began_ns", "_caller", "_request_id", "_write")
 
@@ -106,8 +110,11 @@ class TaskRecording(Recording):
 
 
 class StreamRecording:
-    """Records a write on a stream, for which no task waits. Pass it to ``CommandWriter.start`` in place of ``tell``. ``client`` is the
-    address that an agent at the other end has named; empty: the client itself is there."""
+    """Records a write that arrived on a stream, and for which no task waits.
+
+    Pass this object to ``CommandWriter.start`` as the callback; it records the outcome and then calls ``tell``. ``client`` is the client
+    address reported by the agent that forwards the write, or empty if the stream's peer is the client itself.
+    """
 
     __slots__ = ("_audit", "_began_ns", "_command", "_request_id", "_tell", "_writer")
 
@@ -125,7 +132,7 @@ class StreamRecording:
         self._tell(outcome)
 
     def leave(self) -> None:
-        """The stream has ended before the write."""
+        """Records an unknown outcome, because the stream closed before the write finished."""
         self._end(CLIENT_LEFT)
 
     def _end(self, outcome: CommandOutcome) -> None:
@@ -133,7 +140,7 @@ class StreamRecording:
 
 
 def _writer(caller: Caller | None, address: str, agent: str) -> Writer:
-    """While access control is off, everybody is anonymous."""
+    """Returns the writer to show in the line. While access control is off, every caller is anonymous."""
     if caller is None:
         return Writer(UNKNOWN_TOKEN, address, agent)
     return Writer(caller.accessor_id or ANONYMOUS_TOKEN, address, agent, caller.name)

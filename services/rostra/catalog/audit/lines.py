@@ -1,6 +1,6 @@
-"""The lines of the audit log: who wrote what, and when. Pure.
+"""Formats the JSON lines of the audit log, which say which token wrote what, and when. Pure.
 
-A line names what a write touches. It has no values of keys and no secrets. Its outer fields are those of Consul Enterprise
+A line names the records that a write touches. It contains no KV values and no secrets. Its outer fields are those of Consul Enterprise
 (https://developer.hashicorp.com/consul/docs/enterprise/audit-logging).
 """
 
@@ -42,15 +42,15 @@ from rostra.hidden import HIDDEN
 from rostra.v1.keys_pb2 import HISTORY_VERB_DISABLE, HISTORY_VERB_ENABLE
 
 MAX_REASON: Final = 1024
-"""Most characters of the reason why a write failed."""
+"""Maximum length, in characters, of the reason why a write failed."""
 SHOWN_QUERY_ID: Final = 8
-"""Characters shown of the ID of a query without a name. The whole ID is the right to use and change the query."""
+"""Number of characters shown of an unnamed prepared query's ID. The full ID is a secret that permits using and changing the query."""
 UNKNOWN_TOKEN: Final = "unknown"  # noqa: S105 (no secret)
-"""In place of the accessor ID, if the token does not exist or has expired."""
+"""Shown instead of the accessor ID if the token does not exist or has expired."""
 
 
 class Change(Struct, frozen=True, omit_defaults=True):
-    """One thing that a write touches, with the names that the client gave."""
+    """One record that a write touches, with the names that the client gave."""
 
     verb: str
     kind: str
@@ -61,7 +61,7 @@ class Change(Struct, frozen=True, omit_defaults=True):
 
 
 class Writer(Struct, frozen=True, omit_defaults=True):
-    """Who writes: the accessor ID and name of the token, the address of the client, and that of the agent that passed the write on."""
+    """The origin of a write: the token's accessor ID and name, the client's address, and the address of the agent that forwarded it."""
 
     accessor_id: str = ANONYMOUS_TOKEN
     address: str = ""
@@ -70,7 +70,7 @@ class Writer(Struct, frozen=True, omit_defaults=True):
 
 
 def changes(command: Command) -> Iterator[Change]:
-    """What the command touches. Nothing if it only reads."""
+    """Yields a ``Change`` for each record that the command touches. Yields nothing if it only reads."""
     match command:
         case Registration(node=node, service=service, checks=checks):
             if not command.skip_node_update or (service is None and not checks):
@@ -129,12 +129,13 @@ def changes(command: Command) -> Iterator[Change]:
 def encode_line(
     writer: Writer, touched: Sequence[Change], request_id: bytes, began_ns: int, ended_ns: int, outcome: CommandOutcome
 ) -> bytes:
-    """The line of one write, with its line end. ``began_ns`` and ``ended_ns`` are nanoseconds since 1970."""
+    """Returns the line for one write, including its newline. ``began_ns`` and ``ended_ns`` are nanoseconds since 1970."""
     response: dict[str, Any] = {"outcome": _word(outcome)}
     if outcome.index:
         response["index"] = outcome.index
     if reason := _reason(outcome):
-        response["error"] = reason[:MAX_REASON].encode(errors="backslashreplace").decode()  # a refusal can name a key that is no text
+        # an error can name a key that is not valid UTF-8
+        response["error"] = reason[:MAX_REASON].encode(errors="backslashreplace").decode()
     request: dict[str, Any] = {"changes": touched}
     if writer.address:
         request["remote_addr"] = writer.address
@@ -153,7 +154,7 @@ def encode_line(
 
 
 def without_secret_ids(line: bytes, touched: Sequence[Change], is_secret: Callable[[str], bool]) -> bytes:
-    """The line without the secret of a token that a client gave in place of its accessor ID."""
+    """Returns the line with any token secret hidden. A client may have given a secret instead of an accessor ID."""
     for change in touched:
         if change.kind == "token" and change.id not in ("", ANONYMOUS_SECRET) and is_secret(change.id):
             line = line.replace(json.encode(change.id)[1:-1], HIDDEN.encode())
@@ -211,12 +212,12 @@ def _kind(name: str) -> str:
 
 
 def _word(outcome: CommandOutcome) -> str:
-    """What became of the write."""
+    """Returns the value of the line's "outcome" field."""
     match outcome.error:
         case None if outcome.transaction is not None and outcome.transaction.errors:
             return "failed"
         case None:
-            return "applied" if outcome.index else "permitted"  # an agent does it, through gossip
+            return "applied" if outcome.index else "permitted"  # an agent performs it through gossip, so it has no log index
         case PermissionDenied():
             return "refused"
         case UnknownOutcome():

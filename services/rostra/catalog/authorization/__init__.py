@@ -1,8 +1,10 @@
-"""Finds the token of a request, and what it permits.
+"""Resolves the token of a request, and checks its permissions.
 
-``access_control``  finds who a request acts for; ``access_reads`` resolves tokens, pure
-``command_permissions``  the permissions that each command needs, pure
-``token_watches``   notifies Watch streams of their tokens' permissions; ``token_topics`` publishes the same as topics
-``dependents``      finds the tokens that a change affects, pure
-``agreement``       closes a catalog without access control while another server enforces it
+``access_control``       resolves a request's token to a caller with permissions
+``access_reads``         looks up tokens, policies and roles; pure
+``command_permissions``  the permissions that each command needs; pure
+``token_watches``        notifies Watch streams of their tokens' permissions
+``token_topics``         publishes the same permissions as topics
+``dependents``           finds the tokens that a change affects; pure
+``agreement``            makes a catalog without access control refuse requests while another server enforces it
 """

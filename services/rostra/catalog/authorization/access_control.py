@@ -1,4 +1,9 @@
-"""Finds who a request acts for, and what that token allows, from the present state. All servicers of the catalog ask here."""
+"""Resolves a request's token to a ``Caller``: the identity that the request acts for, with its permissions.
+
+All servicers of the catalog authorize requests through this module, against the current state. A token's links are its references to
+policies and roles; tokens with the same links share one set of permissions. A long policy is parsed in a thread, so the methods that end in
+``_now``, which never wait, cannot resolve its token until that is done.
+"""
 
 from __future__ import annotations
 
@@ -32,36 +37,43 @@ log = logging.getLogger("rostra.access")
 
 RESTORING: Final = "the server is still restoring the backup of -init-from"
 RECHECK_S: Final = 10.0
-"""Longest time between two checks of an expiring token in a call that waits. The wall clock may step meanwhile."""
+"""Maximum interval at which a blocking call rechecks a token that will expire. The wall clock may jump in the meantime."""
 MAX_CALLERS: Final = 65_536
-"""Most tokens whose callers are kept until a record of access control changes."""
+"""Maximum number of cached callers. The cache is also cleared whenever an ACL record changes."""
 
 
 CheckRules = Callable[[str], Sequence[str]]
-"""Parses the rules of a policy, in a thread. Raises ``BadRequest`` for invalid ones. Returns one line for each part without effect."""
+"""Parses the rules of a policy, in a thread. Raises ``BadRequest`` for invalid ones. Returns a warning for each rule that has no effect."""
 
 
 class AccessSettings(Struct, frozen=True, kw_only=True):
-    """``reset_file`` permits another bootstrap if it has the reset index. ``initial_management`` is the secret of a management token that
-    the leader creates; empty: none. ``denies_by_default``: what no rule allows is refused. ``report_only``: nothing is refused, but what
-    would be is logged. ``key_list_policy``: to list keys needs a right of its own. ``down_policy`` is only shown.
-    ``replica``: this datacenter copies policies, roles and tokens from a primary one. ``first_tokens``: None unless the cluster admits its
-    nodes."""
+    """The ACL settings of a catalog."""
 
     check_rules: CheckRules
     reset_file: Path | None = None
+    """A file that permits another ACL bootstrap if it contains the reset index."""
     initial_management: str = ""
+    """The secret of a management token that the leader creates. Empty for no such token."""
     denies_by_default: bool = True
+    """Whether a request that no rule allows is denied."""
     report_only: bool = False
+    """Whether requests that would be denied are only logged."""
     key_list_policy: bool = False
+    """Whether listing keys needs a separate permission."""
     require_https_for_jwks: bool = False
     down_policy: str = "extend-cache"
+    """Only displayed; it has no effect here."""
     replica: ReplicaSettings | None = None
+    """Set if this datacenter replicates policies, roles and tokens from a primary datacenter."""
     first_tokens: FirstTokens | None = None
+    """None unless this is a secure cluster, in which nodes must be admitted."""
 
 
 class ReplicaSettings(Struct, frozen=True):
-    """``token`` returns the secret of the replication token. Without ``copies_tokens``, only policies and roles are copied."""
+    """The settings for ACL replication from a primary datacenter.
+
+    ``token`` returns the secret of the replication token. Without ``copies_tokens``, only policies and roles are copied.
+    """
 
     primary: str
     copies_tokens: bool
@@ -69,8 +81,11 @@ class ReplicaSettings(Struct, frozen=True):
 
 
 class AccessControl:
-    """``state`` returns the present state. ``catch_up`` waits until it is as fresh as the leader's. Without ``settings``, access control is
-    off, and every request may do everything. ``clock_ns`` returns nanoseconds since 1970."""
+    """Resolves tokens, and caches their permissions.
+
+    ``state`` returns the current state. ``catch_up`` waits until that state is as fresh as the leader's. Without ``settings``, access
+    control is off and every request is allowed. ``clock_ns`` returns nanoseconds since 1970.
+    """
 
     def __init__(
         self,
@@ -83,9 +98,9 @@ class AccessControl:
         self.mode = AccessMode.of(enabled=settings is not None, report_only=settings is not None and settings.report_only)
         self.is_on = settings is not None
         self.refusal = ""
-        """Why every request is refused; empty if they are not."""
+        """The reason why all requests are refused, or empty if they are served."""
         self.awaits_restore = False
-        """No token is known yet, because the state is still to be restored from a backup. Set it only before the first request."""
+        """Whether the state has yet to be restored from a backup, so that no token is known. Set it only before the first request."""
         self.key_list_policy = settings is not None and settings.key_list_policy
         self._state = state
         self._catch_up = catch_up
@@ -96,22 +111,25 @@ class AccessControl:
         self._callers: dict[str, tuple[Caller, int]] = {}
         """The caller and the expiration time of each token that was used since the last change."""
         self._permissions: dict[Hashable, Permissions] = {}
-        """The permissions of these tokens, by their links."""
+        """The permissions of the cached tokens, keyed by their links."""
         self._as_of: tuple[CatalogState, int] | None = None
         self._report = Refusals()
 
     @property
     def is_open(self) -> bool:
-        """Whether a token without permissions is allowed all but access control."""
+        """Whether a token without permissions may do everything except manage ACLs."""
         return self._reports or not self._denies_by_default
 
     def close(self, refusal: str) -> None:
-        """Refuses every request that needs a right, with this reason. An empty one ends that."""
+        """Refuses every request that needs a permission, with this reason. An empty reason lifts the refusal."""
         self.refusal, self.is_on = refusal, bool(refusal) or self.mode.has_tokens
 
     async def caller(self, secret: str | None = None) -> Caller:
-        """The caller with this token; by default, that of the present task. Raises ``PermissionDenied`` if the token is unknown or has
-        expired. One that is not known here may be new, so the state first catches up with the leader."""
+        """Returns the caller for this token, by default for the token of the current task.
+
+        Raises ``PermissionDenied`` if the token is unknown or has expired. A token that is unknown here may be new, so the state first
+        catches up with the leader.
+        """
         secret = TOKEN.get() if secret is None else secret
         found = self.caller_now(secret)
         if found is not None:
@@ -131,7 +149,7 @@ class AccessControl:
         raise UnknownToken()
 
     def caller_now(self, secret: str) -> Caller | None:
-        """``caller`` without waiting. None if the token is unknown, or if one of its policies has to be read first."""
+        """Like ``caller``, but never waits. Returns None if the token is unknown, or if one of its policies must be parsed first."""
         if not self.is_on:
             return unrestricted()
         if self.refusal:
@@ -161,7 +179,7 @@ class AccessControl:
         return caller
 
     def recheck_in_s(self) -> float | None:
-        """Returns when to check the token of the present task again, although no record changes. None if it never expires."""
+        """Returns the seconds until the current task's token must be rechecked even if no record changes. None if it never expires."""
         token = self._state().store.access.tokens.find(digest(TOKEN.get() or ANONYMOUS_SECRET)) if self.is_on else None
         if token is None or not token.expiration_time_ns:
             return None
@@ -169,8 +187,10 @@ class AccessControl:
         return min(abs(left_s) + 0.001, RECHECK_S)  # also soon after the expiry, which the last check may have just missed
 
     def grants_now(self, secret_digest: bytes) -> TokenGrants | None:
-        """What the token with this digest may do. None if it is unknown or has expired. Raises ``NotReady`` if one of its policies is long
-        and was not read yet: await ``prepare``."""
+        """Returns the grants (policies, roles and default policy) of the token with this digest. None if it is unknown or has expired.
+
+        Raises ``NotReady`` if one of its policies is long and has not been parsed yet. Await ``prepare`` in that case.
+        """
         resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
         if resolved is None and self._reports:
             resolved = self._stranger()
@@ -191,21 +211,22 @@ class AccessControl:
         )
 
     def token_now(self, secret_digest: bytes) -> Token | None:
-        """The token of which ``grants_now`` speaks, as it is stored."""
+        """Returns the stored token that ``grants_now`` describes for this digest."""
         return self._valid(secret_digest) or (self._stranger().token if self._reports else None)
 
     def linked_ids(self, token: Token) -> frozenset[str]:
-        """The keys of ``ACCESS_TOPIC`` on which the permissions of a token depend, without its own."""
+        """Returns the keys of ``ACCESS_TOPIC`` on which a token's permissions depend, apart from the token's own key."""
         return linked_ids(self._state().store.access, token)
 
     async def prepare(self, secret_digest: bytes) -> None:
-        """Reads the policies of the token with this digest."""
+        """Parses the policies of the token with this digest."""
         resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
         if resolved is not None and self._caller_of(resolved) is None:
             await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
 
     def forget_deleted(self, keys: Collection[str] | None) -> None:
-        """Drops the permissions of deleted tokens and policies. ``keys`` are those of ``ACCESS_TOPIC`` that changed; None: everything."""
+        """Drops the cached permissions of deleted tokens and policies. ``keys`` are the changed keys of ``ACCESS_TOPIC``, or None for
+        all."""
         tables = self._state().store.access
         for key in [*self._grants.tokens, *self._grants.policies] if keys is None else keys:
             if key in self._grants.tokens and tables.tokens.find(bytes.fromhex(key)) is None:
@@ -218,7 +239,10 @@ class AccessControl:
         return self._resolve(text) is not None
 
     def _stranger(self) -> ResolvedToken:
-        """Stands for an unknown token in report mode. There is no anonymous token either before the leader has access control."""
+        """Logs the use of an unknown token in report-only mode, and returns a token without permissions to use instead.
+
+        The anonymous token is also unknown until the leader has access control enabled.
+        """
         self._report(f"{UNKNOWN_TOKEN}: a request has an unknown or expired token")
         return ResolvedToken(Token(ANONYMOUS_TOKEN), (), ())
 

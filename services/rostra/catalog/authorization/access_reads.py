@@ -1,4 +1,7 @@
-"""Answers about the records of access control, from the present state. Pure."""
+"""Looks up ACL records (tokens, policies, roles, auth methods and binding rules) in the current state. Pure.
+
+A link is a reference from a token or role to a policy or role.
+"""
 
 from __future__ import annotations
 
@@ -27,15 +30,15 @@ A = TypeVar("A", bound=AccessRecord)
 N = TypeVar("N", Policy, Role)
 
 HIDDEN: Final = "<hidden>"
-"""Consul's word for a secret that the caller may not see."""
+"""Consul's placeholder for a secret that the caller may not see."""
 SECRET_SETTINGS: Final = frozenset({"ServiceAccountJWT", "OIDCClientSecret"})
 """Settings of auth methods that are credentials."""
 LOOKUP_WORDS = {AccessKind.POLICY: "policy", AccessKind.ROLE: "role", AccessKind.TOKEN: "token", AccessKind.BINDING_RULE: "binding rule"}
-"""The kinds with a UUID, as errors about it name them."""
+"""The kinds of record that are identified by a UUID, with their names in error messages."""
 
 
 class ResolvedToken(Struct, frozen=True):
-    """A valid token with all that its permissions follow from: its roles, and the policies of both."""
+    """A valid token with everything that determines its permissions: its roles, and the policies of the token and of those roles."""
 
     token: Token
     policies: tuple[Policy, ...]
@@ -43,12 +46,12 @@ class ResolvedToken(Struct, frozen=True):
 
 
 def resolve(tables: AccessTables, secret: str, time_ns: int) -> ResolvedToken | None:
-    """The token with that secret; an empty one stands for the anonymous token. None if it is unknown or has expired."""
+    """Returns the token with this secret, or None if it is unknown or has expired. An empty secret means the anonymous token."""
     return resolve_digest(tables, digest(secret or ANONYMOUS_SECRET), time_ns)
 
 
 def resolve_digest(tables: AccessTables, secret_digest: bytes, time_ns: int) -> ResolvedToken | None:
-    """The token whose secret has this digest."""
+    """Like ``resolve``, but takes the digest of the secret."""
     token = tables.tokens.find(secret_digest)
     if token is None or token.is_expired(time_ns):
         return None
@@ -56,7 +59,7 @@ def resolve_digest(tables: AccessTables, secret_digest: bytes, time_ns: int) -> 
 
 
 def expanded(tables: AccessTables, token: Token) -> ResolvedToken:
-    """The token with its roles, and the policies of both."""
+    """Returns the token with its roles, and the policies of both."""
     roles = tuple(_linked(tables.roles, token.roles))
     links = dict.fromkeys(link.id for link in _policy_links(token, roles))
     return ResolvedToken(
@@ -65,7 +68,7 @@ def expanded(tables: AccessTables, token: Token) -> ResolvedToken:
 
 
 def linked_ids(tables: AccessTables, token: Token) -> frozenset[str]:
-    """The IDs of the policies and roles of a token, also of those that do not exist: a copy from another datacenter can arrive later."""
+    """Returns the IDs of a token's policies and roles. Includes those that do not exist, because replication may deliver them later."""
     roles = tuple(_linked(tables.roles, token.roles))
     links = _policy_links(token, roles)
     found: Iterable[Link | Policy | Role] = (*links, *token.roles, *roles, *_linked(tables.policies, links))
@@ -73,7 +76,7 @@ def linked_ids(tables: AccessTables, token: Token) -> frozenset[str]:
 
 
 def shown(tables: AccessTables, record: A) -> A:
-    """The record as answers show it: its links have names, and those to deleted records are left out."""
+    """Returns the record as responses show it: its links include names, and links to deleted records are omitted."""
     if isinstance(record, Role):
         return replace(record, policies=_named(tables.policies, record.policies))
     if isinstance(record, Token):
@@ -85,7 +88,7 @@ def shown(tables: AccessTables, record: A) -> A:
 
 
 def without_secrets(record: A) -> A:
-    """The record as those see it who may only read it. Unlike in Consul, the credentials of an auth method are hidden too."""
+    """Returns the record for a caller with only read permission. Unlike in Consul, an auth method's credentials are hidden too."""
     if isinstance(record, Token):
         return replace(record, secret_id=HIDDEN if record.secret_id else "")
     if isinstance(record, AuthMethod):
@@ -95,7 +98,7 @@ def without_secrets(record: A) -> A:
 
 
 def find_record(tables: AccessTables, kind: AccessKind, record_id: str, name: str = "") -> AccessRecord | None:
-    """The record with that ID, or the policy or role with that name, or None. Raises ``BadRequest`` for an ID that is no UUID."""
+    """Returns the record with this ID, the policy or role with this name, or None. Raises ``BadRequest`` if the ID is not a UUID."""
     if not record_id and kind in (AccessKind.POLICY, AccessKind.ROLE):
         found: AccessRecord | None = tables.by_kind[kind].find(name.lower())
     else:

@@ -1,8 +1,10 @@
-"""Closes a catalog without access control while another server, or the gossip role of its node, enforces it. Such a catalog would show
-every record to anybody, and propose anything (docs/design/access-control.md).
+"""Protects a cluster in which one catalog has access control off by mistake (docs/design/access-control.md).
 
-The catalog keeps an idle Write stream to each server of the Raft configuration. The Hello has the mode of that server, and the stream ends
-when the server restarts. What callers say about themselves counts for nothing.
+Such a catalog would show every record to any caller, and propose any write. It is therefore closed, meaning that it refuses all requests,
+while another server or the gossip role of its own node enforces access control.
+
+To learn their access modes, the catalog keeps an idle Write stream to each server in the Raft configuration. The stream's Hello message
+carries the mode, and the stream closes when that server restarts. The mode that an incoming caller claims is ignored.
 """
 
 from __future__ import annotations
@@ -28,32 +30,38 @@ log = logging.getLogger("rostra.catalog")
 
 INTERVAL_S: Final = 1.0
 RETRY_S: Final = 0.25
-"""Pause before a server is asked again."""
+"""Delay before a server is queried again."""
 
 
 class Server(Struct):
-    """Another server. ``mode`` is its last response, which also counts while it is down; None: it has given none. ``was_asked``: an attempt
-    has ended."""
+    """Another server of the cluster."""
 
     member: RaftMember
     mode: AccessMode | None = None
+    """The access mode that the server last reported, which still counts while it is down. None if it has never responded."""
     was_asked: bool = False
+    """Whether at least one attempt to query the server has succeeded or failed."""
     is_up: bool = False
 
 
 class Surroundings(Struct, frozen=True, kw_only=True):
-    """``has_records``: access control has been on in this cluster. ``node_enforces``: the gossip role of this node has it on. ``close``
-    gets the reason why all requests must be refused, or an empty text when that ends."""
+    """The callbacks through which ``ServerAgreement`` reads and controls its catalog."""
 
     has_records: Callable[[], bool]
+    """Returns whether ACL records exist, which means that access control has been on in this cluster."""
     node_enforces: Callable[[], bool]
+    """Returns whether the gossip role of this node has access control on."""
     is_leader: Callable[[], bool]
     close: Callable[[str], None]
+    """Called with the reason why all requests must be refused, or with an empty string when they may be served again."""
     configurations: Configurations | None = None
 
 
 class ServerAgreement:
-    """Runs in a catalog without access control. An ``observer`` also asks the server of its own node."""
+    """Tracks the access modes of the other servers. Runs only in a catalog that has access control off.
+
+    An ``observer``, an extra catalog that only follows the log, also queries the server of its own node.
+    """
 
     def __init__(
         self, identity: Identity, consensus: ConsensusClient, connect: ConnectElsewhere, around: Surroundings, *, observer: bool = False
@@ -70,11 +78,11 @@ class ServerAgreement:
         self._is_alone = False
         """Whether no other server votes. A server that is still joining cannot know that."""
         self._is_cleared = False
-        """Whether the other servers have confirmed that access control is off, so that its records are no longer in use."""
+        """Whether the other servers have confirmed that access control is off, so that the ACL records are no longer in use."""
         self._refusal = ""
 
     async def wait_until_asked(self, timeout_s: float) -> None:
-        """Waits until every other server was asked once since the start. Raises ``NotServed``."""
+        """Waits until every other server has been queried once since the start. Raises ``NotServed`` on timeout."""
         try:
             async with asyncio.timeout(timeout_s):
                 await self._asked_all.wait()
@@ -82,7 +90,7 @@ class ServerAgreement:
             raise NotServed(self._undecided) from None
 
     def decide(self) -> None:
-        """Closes or opens the catalog. Call it when records of access control have changed, before anything is sent."""
+        """Closes or opens the catalog. Call it after ACL records have changed, before any data is sent."""
         if self._has_list and all(server.was_asked for server in self._servers.values()):
             self._asked_all.set()
             self._is_cleared |= self._is_alone or any(server.mode is not None for server in self._servers.values())
@@ -116,7 +124,8 @@ class ServerAgreement:
                 self._wake.clear()
                 with contextlib.suppress(RostraError):  # the driver also depends on consensus, and logs the reason
                     has_joined = self._around.is_leader() or self._around.has_records()
-                    # Until the catalog is cleared, the configuration must be newer than ``has_joined``.
+                    # Until access control is confirmed to be off, query consensus directly: the configuration must be newer than
+                    # ``has_joined``.
                     reports = self._around.configurations if self._is_cleared and not self._refusal else None
                     configuration = await (reports or self._consensus).get_configuration(timeout_s=INTERVAL_S)
                     self._take(configuration, has_joined=has_joined)
@@ -145,11 +154,15 @@ class ServerAgreement:
         self._is_alone = has_joined and bool(configuration.members) and not any(each.voter for each in others.values())
 
     async def _hand_over(self, configuration: Configuration) -> None:
-        """A leader that refuses everything would let all sessions expire, because it refuses their renewals too."""
+        """Transfers leadership to a server that enforces access control.
+
+        A leader that refuses all requests would let every session expire, because it also refuses renewals.
+        """
         successor = next((each.member for each in self._enforcing() if each.member.voter and each.is_up), None)
         if successor is not None and not self._observer and self._around.is_leader():
             log.warning("this catalog lacks the acl block: handing over leadership")
-            await self._consensus.transfer_leadership("" if configuration.engine else successor.node_id)  # etcd chooses by itself
+            # etcd chooses the successor itself
+            await self._consensus.transfer_leadership("" if configuration.engine else successor.node_id)
 
     async def _follow(self, server: Server) -> None:
         while True:
@@ -163,7 +176,7 @@ class ServerAgreement:
             await asyncio.sleep(INTERVAL_S)
 
     async def _listen(self, server: Server, client: CatalogStreamClient) -> None:
-        """Takes the mode of the server, and returns when the stream to it ends."""
+        """Records the server's access mode, and returns when the stream to it closes."""
         with contextlib.suppress(RostraError):
             async with client.write() as stream:
                 server.mode, server.is_up = stream.access, True

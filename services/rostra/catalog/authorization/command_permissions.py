@@ -1,12 +1,12 @@
-"""The permissions that a client needs to propose a command (https://developer.hashicorp.com/consul/docs/reference/acl/rule). Pure.
+"""Checks the permissions that a client needs to propose a command (https://developer.hashicorp.com/consul/docs/reference/acl/rule). Pure.
 
-A command also needs the right on the record that it replaces. That record can have another name: the store ignores case and finds nodes and
-services by ID, but policies compare names exactly. Without this, a client that may write "DB" could change "db".
+A command also needs write permission on the record that it replaces. That record can have a different name: the store ignores case and
+finds nodes and services by ID, but policies compare names exactly. Without this rule, a client that may write "DB" could change "db".
 
-The parts of a group or transaction take effect one after the other, but all are judged by the state before the first.
+The parts of a group or transaction take effect in order, but all are checked against the state before the first.
 
-A refusal names no record that the caller may not read. If the caller lacks a right on a name that it gave, the refusal names that one, so
-it does not tell whether the record exists either.
+An error never names a record that the caller may not read. If the caller lacks permission on a name that it supplied, the error names that
+one, so it does not reveal whether the record exists either.
 """
 
 from __future__ import annotations
@@ -53,9 +53,12 @@ _INTERNAL: Final = frozenset(
 
 
 def check_command(command: Command, caller: Caller, store: Store, *, is_repeated: bool = False) -> bool:
-    """Raises ``PermissionDenied`` if the caller may not propose the command. Returns whether a right to write covers it; if none was asked
-    for, see ``idle_commands``. ``store`` is the present state. ``is_repeated``: the request was applied before. A transaction that reads
-    what the caller may not see is allowed: leave that out of its result."""
+    """Raises ``PermissionDenied`` if the caller may not propose the command.
+
+    Returns whether a write permission covers the command, or False if it required none; ``idle_commands`` handles that case. ``store`` is
+    the current state. ``is_repeated`` says that the request has been applied before. A transaction may read records that the caller may not
+    see; these must be omitted from its result.
+    """
     if caller.may_write_all and type(command) not in _INTERNAL:
         return True
     permissions = _CommandCheck(caller, store, is_repeated)
@@ -64,12 +67,12 @@ def check_command(command: Command, caller: Caller, store: Store, *, is_repeated
 
 
 def find_refusals(transaction: Transaction, caller: Caller, store: Store, *, is_repeated: bool = False) -> tuple[OperationError, ...]:
-    """The operations that the caller may not do. The transaction must not be proposed if there is one."""
+    """Returns an error for each operation that the caller may not perform. If there is any, the transaction must not be proposed."""
     return () if caller.may_write_all else tuple(_CommandCheck(caller, store, is_repeated).refusals(transaction))
 
 
 class _CommandCheck:
-    """The check of one command. ``was_asked``: it needed a right to write."""
+    """The permission check of one command. Afterwards, ``was_asked`` says whether it required a write permission."""
 
     def __init__(self, caller: Caller, store: Store, is_repeated: bool) -> None:
         self.was_asked = False
@@ -77,7 +80,7 @@ class _CommandCheck:
         self._store = store
         self._is_repeated = is_repeated
         self._new_services: dict[Key, str] = {}
-        """The names of the services that the parts checked so far register. Checks in later parts may belong to them."""
+        """The names of the services registered by the parts checked so far. Health checks in later parts may belong to them."""
 
     def check(self, command: Command) -> None:
         match command:
@@ -144,7 +147,10 @@ class _CommandCheck:
             self._write_node(node)
 
     def _deregister(self, command: Deregistration) -> None:
-        """A service or its check needs the right on the service or on the node. So an agent can remove a service whose token is gone."""
+        """Requires write permission on the service or on the node to remove a service or its check.
+
+        An agent can therefore remove a service whose token has been deleted.
+        """
         key = fold(command.node)
         check = self._store.checks.get((key, fold(command.check_id))) if command.check_id and not command.service_id else None
         service_id = command.service_id or (check.service_id if check is not None else "")
@@ -154,14 +160,17 @@ class _CommandCheck:
             self.was_asked = True  # the first attempt removed the record, and with it the name of its service
         elif service is None or self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(command.node)):
             self._require_on_node(Resource.NODE, command.node)
-            if check is not None and check.status is not HealthStatus.PASSING:  # without it, the instance is healthier
+            if check is not None and check.status is not HealthStatus.PASSING:  # removing a failing check makes the instance healthier
                 self._obey_deny(command.node, check.service_id)
         else:
             self._require_stored(Resource.SERVICE, service.name, (Resource.NODE, command.node))
 
     def _operate(self, operation: Operation) -> None:
-        """The permissions of one operation in a transaction. Reads need none, but see ``check_command``. Comparing a key needs the right to
-        read it, because an error would tell what it is."""
+        """Checks one operation of a transaction.
+
+        Reads need no permission, but see ``check_command``. Comparing a key needs read permission, because the error would reveal the key's
+        state.
+        """
         match operation:
             case KeyOperation(verb, key):
                 if verb.writes or verb is KeyVerb.CHECK_NOT_EXISTS:
@@ -190,7 +199,7 @@ class _CommandCheck:
                 self._deregister(Deregistration(check.node, check_id=check.check_id))
 
     def _write_node(self, node: Node) -> None:
-        """A node with the same ID gets the new name, and loses its services."""
+        """Requires write permission on the node, and on any stored node with the same ID, which would be renamed and lose its services."""
         known = self._store.node_with_id(node.id) if node.id else None
         self._require(Resource.NODE, node.name)
         for name in {self._known_name(node.name), node.name if known is None else known.name} - {node.name}:
@@ -207,8 +216,11 @@ class _CommandCheck:
         self._new_services[key] = service.name
 
     def _write_check(self, node: str, check: Check) -> None:
-        """A check with the same ID may have been that of another service, or of the node. For a new status or output alone, the right on
-        the node is enough. So an agent can report the failure of a service whose token is gone."""
+        """Requires the permissions to store a health check, and to replace one with the same ID on another service or on the node.
+
+        If only the status or output changes, write permission on the node is enough. An agent can therefore report the failure of a service
+        whose token has been deleted.
+        """
         old = self._store.checks.get((fold(node), fold(check.check_id or check.name)))
         if old is not None and self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(node)) and _is_result(check, old):
             self._require_on_node(Resource.NODE, node)
@@ -220,13 +232,13 @@ class _CommandCheck:
             known = self._store.services.get(key) if service_id else None
             if known is not None:
                 self._require_stored(Resource.SERVICE, known.name, (Resource.NODE, node))
-            elif not self._new_services.get(key):  # the right on a new service was asked for already
+            elif not self._new_services.get(key):  # permission on a new service has already been checked
                 self._require_on_node(Resource.NODE, node)
         if has_foreign_id(check):
             self._require_on_node(Resource.NODE, node)
 
     def _obey_deny(self, node: str, service_id: str) -> None:
-        """Refuses the command if a rule denies the service. The default policy does not count."""
+        """Refuses the command if an explicit rule denies the service. The default policy does not count."""
         service = self._store.services.get((fold(node), fold(service_id)))
         if service is not None:
             decision = self._caller.permissions.decide_write(Resource.SERVICE, service.name)
@@ -239,11 +251,15 @@ class _CommandCheck:
             self._require_stored(_resource_of(known), self._known_name(known.node))
 
     def _write_query(self, query: PreparedQuery) -> None:
-        """A query without a name needs no right: only those who know its ID can change it. The template for all names needs every right."""
+        """Requires write permission on a prepared query's name.
+
+        An unnamed query needs none, because only callers that know its ID can change it. The catch-all template needs permission on all
+        names.
+        """
         if query.name:
             self._require(Resource.QUERY, query.name)
             if query.is_template and (denial := self._caller.permissions.denial_below(Resource.QUERY, query.name)):
-                # The template would answer for the denied names too.
+                # The template would match the denied names too.
                 (self._require_all if denial.is_prefix else self._require)(Resource.QUERY, denial.name)
         elif query.is_template:
             self._require_all(Resource.QUERY, "")
@@ -273,7 +289,10 @@ class _CommandCheck:
         self._require_stored(resource, self._known_name(node), (resource, node))
 
     def _require_stored(self, resource: Resource, name: str, if_missing: tuple[Resource, str] | None = None) -> None:
-        """``_require`` for a name from the store. ``if_missing``: the right that the command would need without that record."""
+        """Like ``_require``, for a name that came from the store. The error reveals the name only if the caller may read it.
+
+        ``if_missing`` is the permission that the command would need if the record did not exist.
+        """
         self.was_asked = True
         if self._caller.allows(resource, WRITE, name):
             return
@@ -284,17 +303,17 @@ class _CommandCheck:
         raise PermissionDenied(f"{self._caller.refusal(resource, WRITE, None)} on a record that it may not read")
 
     def _known_name(self, node: str) -> str:
-        """The name of the node as it is stored."""
+        """Returns the node's name as it is spelled in the store."""
         known = self._store.nodes.get(fold(node))
         return node if known is None else known.name
 
 
 def _is_result(check: Check, old: Check) -> bool:
-    """Whether ``check`` changes nothing of ``old`` but status and output. The catalog sets the fields that are not compared."""
+    """Whether ``check`` differs from ``old`` only in status and output. The fields that are not compared are set by the catalog."""
     given = (check.check_id or check.name, check.name, check.notes, check.service_id, check.type or check_type(check.definition))
     return given == (old.check_id, old.name, old.notes, old.service_id, old.type) and check.definition == old.definition
 
 
 def _resource_of(session: Session) -> Resource:
-    """A session that owns its node decides whether the node is registered."""
+    """Returns the resource that guards a session. One that owns its node decides whether the node is registered, so it counts as a node."""
     return Resource.NODE if session.owns_node else Resource.SESSION

@@ -1,4 +1,4 @@
-"""Finds what a change of some records concerns, without a look at anything else. Pure."""
+"""A reverse index from records to the objects that depend on them, so that a change does not need a scan of all objects. Pure."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ T = TypeVar("T")
 
 
 class Dependents(Generic[T]):
-    """Objects by the keys of the records that they depend on."""
+    """Objects, indexed by the keys of the records that they depend on."""
 
     def __init__(self) -> None:
         self._keys: dict[T, Collection[str]] = {}
         self._by_key: dict[str, set[T]] = {}
 
     def note(self, dependent: T, keys: Collection[str]) -> None:
-        """Replaces what ``dependent`` depends on."""
+        """Sets the keys that ``dependent`` depends on, replacing any earlier ones."""
         self.remove(dependent)
         self._keys[dependent] = keys
         for key in keys:
@@ -30,7 +30,7 @@ class Dependents(Generic[T]):
                 self._by_key.pop(key, None)
 
     def of(self, keys: Collection[str] | None) -> Collection[T]:
-        """Those that depend on one of the keys; for None, all."""
+        """Returns the objects that depend on any of the keys, or all objects if ``keys`` is None."""
         if keys is None:
             return tuple(self._keys)
         return {dependent for key in keys for dependent in self._by_key.get(key, ())}

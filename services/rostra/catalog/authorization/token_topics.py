@@ -1,4 +1,7 @@
-"""Publishes what tokens may do, as topics. Watch streams follow those of their subscriptions, and agents of version 0.2 subscribe."""
+"""Publishes the grants (policies and roles) of each watched token as a topic.
+
+A Watch stream follows these topics for the tokens of its subscriptions. Agents of version 0.2 subscribe to them directly.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +20,14 @@ from rostra.errors import NotReady
 KEEP_S: Final = 60.0
 """How long a topic without watchers keeps its publisher."""
 MAX_NEW: Final = 4096
-"""After this many new publishers, those without watchers are dropped at once. A caller can ask about any number of unknown tokens."""
+"""After this many new publishers, those without watchers are dropped immediately. A caller can request any number of unknown tokens."""
 
 
 class TokenPublisher(Publisher):
     """The topic of one token."""
 
     expiry: asyncio.TimerHandle | None = None
-    """Renews the topic when the token expires. The leader removes its record later, or not at all without a quorum."""
+    """The timer that republishes the topic when the token expires. The leader removes the record only later, and only with a quorum."""
 
     def cancel_expiry(self) -> None:
         if self.expiry is not None:
@@ -32,7 +35,7 @@ class TokenPublisher(Publisher):
 
 
 class TokenTopics:
-    """``index`` returns the log index of the last change of access control."""
+    """The publishers of all watched tokens. ``index`` returns the log index of the last ACL change."""
 
     def __init__(self, access: AccessControl, index: Callable[[], int]) -> None:
         self._access = access
@@ -44,7 +47,10 @@ class TokenTopics:
         self._preparing: set[asyncio.Task[None]] = set()
 
     def open(self, secret_digest: bytes) -> TokenPublisher:
-        """The publisher for the token whose secret has this digest. Creates it if there is none. Listen to it before the next call."""
+        """Returns the publisher for the token whose secret has this digest, creating it if necessary.
+
+        Add a listener before the next call, which may drop publishers without one.
+        """
         topic = token_topic(secret_digest)
         publisher = self._publishers.get(topic.name)
         if publisher is None:
@@ -57,7 +63,7 @@ class TokenTopics:
         return publisher
 
     def changed(self, index: int, keys: Collection[str] | None) -> None:
-        """Publishes what a change of access control means for the tokens. ``keys`` are those of ``ACCESS_TOPIC``; None: everything."""
+        """Republishes the tokens that an ACL change affects. ``keys`` are the changed keys of ``ACCESS_TOPIC``, or None for all."""
         for publisher in self._dependents.of(keys):
             self._renew(publisher, index, is_new=keys is None)
 
@@ -72,7 +78,7 @@ class TokenTopics:
                 del self._publishers[name], self._idle_since[name]
 
     def _renew(self, publisher: TokenPublisher, index: int, *, is_new: bool = False) -> None:
-        """Publishes the present state of a token. If one of its policies is long and has to be read first, this happens a little later."""
+        """Publishes the current state of a token. If a long policy must be parsed first, a background task publishes it afterwards."""
         try:
             grants = self._access.grants_now(bytes.fromhex(publisher.topic.name))
         except NotReady:

@@ -1,4 +1,7 @@
-"""Tells each Watch stream what its tokens may do, and when that changes. A change costs work only for the tokens that depend on it."""
+"""Sends each Watch stream the grants (policies and roles) of the tokens that its hub uses, and updates them when they change.
+
+The hub needs them to authorize requests locally. A change costs work only for the tokens that depend on it.
+"""
 
 from __future__ import annotations
 
@@ -18,33 +21,33 @@ from rostra.errors import BadRequest, Busy, NotReady
 from rostra.v1 import catalog_stream_pb2 as pb
 
 MAX_TOKENS: Final = 65_536
-"""Most tokens of one stream, which is more than a hub keeps. Each takes about 700 bytes here."""
+"""Maximum number of tokens on one stream, which is more than a hub caches. Each takes about 700 bytes here."""
 MAX_BATCH: Final = 1024
-"""Most tokens that one request adds, most that it removes, and most in one answer."""
+"""Maximum number of tokens that one request adds, that it removes, and that one response describes."""
 MAX_RESPONSE_BYTES: Final = 256 * 1024
-"""A response ends when its grants have this size."""
+"""A response is sent as soon as its grants reach this size."""
 MAX_KEPT_BYTES: Final = 16 * 1024 * 1024
-"""Most bytes of encoded grants that are kept until a record of access control changes."""
+"""Maximum size of the cache of encoded grants. The cache is also cleared whenever an ACL record changes."""
 KEPT_BYTES: Final = 1024
-"""What kept grants take in addition to their encoding."""
+"""Memory that a cache entry takes in addition to its encoded grants."""
 
 
 class SendTokens(Struct, frozen=True):
-    """``size`` counts the bytes of the grants."""
+    """A message for the stream to send. ``size`` is the size of its grants in bytes."""
 
     states: pb.TokenStates
     size: int
 
 
 class _Shared(Struct, frozen=True):
-    """The encoded grants of all tokens with the same links, and the IDs of the policies and roles that they follow from."""
+    """The encoded grants of all tokens that link to the same policies and roles, and the IDs of those policies and roles."""
 
     data: bytes
     depends_on: frozenset[str]
 
 
 class _Watched:
-    """One token on one stream. ``timer`` makes it due when the token expires."""
+    """One token on one stream. ``timer`` queues an update when the token expires."""
 
     __slots__ = ("digest", "number", "stream", "timer")
 
@@ -56,7 +59,7 @@ class _Watched:
 
 
 class TokenWatches:
-    """What the streams of a catalog share. ``index`` returns the log index of the state."""
+    """The token state that all Watch streams of a catalog share. ``index`` returns the log index of the state."""
 
     def __init__(self, access: AccessControl, index: Callable[[], int]) -> None:
         self.index = index
@@ -65,17 +68,17 @@ class TokenWatches:
         self._shared: dict[object, _Shared] = {}
         self._shared_bytes = 0
         self._pending: dict[_Watched, None] = {}
-        """Tokens with a long policy that has to be read first."""
+        """Tokens with a long policy that must be parsed first."""
         self._preparing: asyncio.Task[None] | None = None
 
     def changed(self, keys: Collection[str] | None) -> None:
-        """Takes a change of access control. ``keys`` are those of ``ACCESS_TOPIC``; None: everything."""
+        """Queues updates for the tokens that an ACL change affects. ``keys`` are the changed keys of ``ACCESS_TOPIC``, or None for all."""
         self._forget_shared()
         for watched in self._dependents.of(keys):
             watched.stream.mark(watched)
 
     def describe(self, watched: _Watched, state: pb.TokenState) -> bytes | None:
-        """Fills in the present state of a token, and watches what it follows from. Returns its grants, if it has some."""
+        """Fills ``state`` with the token's current state, and tracks the records that it depends on. Returns its encoded grants, if any."""
         self._stop_waiting(watched)
         token = self._access.token_now(watched.digest)
         try:
@@ -130,8 +133,10 @@ class TokenWatches:
 
 
 class StreamTokens:
-    """The tokens of one Watch stream. ``wake`` is called when there is something to send. The stream must send all that ``turn`` returns
-    before it answers a barrier."""
+    """The tokens of one Watch stream. ``wake`` is called when there is something to send.
+
+    The stream must send everything that ``turn`` returns before it responds to a read barrier.
+    """
 
     def __init__(self, watches: TokenWatches, wake: Callable[[], None]) -> None:
         self._watches = watches
@@ -145,7 +150,7 @@ class StreamTokens:
         return not self._due
 
     def take(self, request: pb.WatchTokens) -> None:
-        """Raises ``BadRequest`` or ``Busy``, which must end the stream."""
+        """Adds and removes tokens as requested. Raises ``BadRequest`` or ``Busy``, after which the stream must be closed."""
         if max(len(request.add), len(request.remove)) > MAX_BATCH:
             raise BadRequest(f"tokens.add and tokens.remove have at most {MAX_BATCH} items each", field="tokens")
         for number in request.remove:
@@ -158,13 +163,13 @@ class StreamTokens:
             self.mark(watched)
 
     def mark(self, watched: _Watched) -> None:
-        """Sends the state of a token in one of the next turns."""
+        """Queues the token's state for one of the next messages."""
         if not self._due:
             self._wake()
         self._due[watched] = None
 
     def turn(self) -> SendTokens | None:
-        """The next message, or None if nothing is due."""
+        """Returns the next message, or None if no update is queued."""
         if not self._due:
             return None
         message, time_slice, size = pb.TokenStates(index=self._watches.index()), TimeSlice(), 0

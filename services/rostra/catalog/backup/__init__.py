@@ -1,19 +1,19 @@
 """Backup and restore.
 
-``servicer``        SnapshotService
-``backup``          a backup file from the state, and the parts of a restore from the records of one; pure
-``virtual_records`` keeps a restore from reviving agentless instances and sessions
-``restore_upload``  checks an uploaded backup file and proposes its parts
-``jump``            raises the indexes above those of the cluster that saved the file
-``revival``         finds the policies and rules that the caller of a restore has named; pure
-``restore_report``  names the tokens that a restore brought, took or left, in a cluster that admits its nodes
-``first_restore``   restores the file of ``-init-from`` before the catalog serves
-``memory``          refuses a backup that is too large for the memory
-``schedule``        makes, verifies and deletes the scheduled backups of this server
-``mark``            a digest of the members and secrets, which tells whether a backup has the present ones
-``lost_cluster``    whether this cluster has begun empty beside the backups of another; pure
-``retention``       which of them stay; pure
-``sealing``         whether a backup is sealed, and has the secrets of the cluster
-``destinations``    a directory, or a bucket of S3
-``announcer``       tells all nodes how the scheduled backups go
+``servicer``         SnapshotService
+``backup``           encodes the state as a backup file, and splits a file's records into restore commands; pure
+``virtual_records``  keeps a restore from reviving agentless instances and sessions
+``restore_upload``   validates an uploaded backup file and proposes its parts
+``jump``             raises the indexes above those of the cluster that saved the file
+``revival``          finds the policies and rules that the caller of a restore has named; pure
+``restore_report``   lists the tokens that a restore added, removed or skipped in a secure cluster
+``first_restore``    restores the file of ``-init-from`` before the catalog serves
+``memory``           refuses a backup that does not fit into memory
+``schedule``         saves, verifies and deletes this server's scheduled backups
+``mark``             a digest of the members and secrets, which shows whether a backup has the current ones
+``lost_cluster``     detects a cluster that started empty next to the backups of another; pure
+``retention``        chooses which scheduled backups to keep; pure
+``sealing``          decides whether a backup is encrypted, and whether it includes the cluster secrets
+``destinations``     a directory, or an S3 bucket
+``announcer``        publishes the status of the scheduled backups to all nodes
 """

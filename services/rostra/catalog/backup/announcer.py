@@ -1,4 +1,8 @@
-"""Keeps this server's gossip tags equal to its cluster, the one that it has restored, ``backup.seal_to``, and its backup report."""
+"""Publishes this server's backup status to all nodes, as gossip tags.
+
+The tags hold the backup report, the encryption key of ``backup.seal_to``, the cluster's ID, and the ID of the cluster whose backup was
+restored.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +32,11 @@ async def announce(
     seal_to: str = "",
     restored_id: Callable[[], str] = str,
 ) -> None:
-    """Runs until cancelled. Gossip may be in another process: it loses the tag at its own restart, and keeps it at that of the catalog.
-    So a tag without a value is removed."""
+    """Keeps the tags up to date until cancelled.
+
+    Gossip may run in another process. It loses the tags when it restarts, and keeps outdated ones when the catalog restarts. The tags are
+    therefore compared regularly, and one that should have no value is removed.
+    """
     while True:
         own, found = members.members.get(node), report()
         owned = {TAG: found.tag_value if found else "", SEAL_TAG: seal_to and short_key(seal_to), RESTORED_TAG: cluster_tag(restored_id())}

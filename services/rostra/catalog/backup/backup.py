@@ -1,7 +1,10 @@
-"""Writes a backup file of the catalog, and makes the parts of a restore from the records of one. Both work as streams, in steps of a
-millisecond.
+"""Encodes the catalog as a backup file (``Backup``), and splits the records of a file into restore parts (``PartMaker``).
 
-A backup has only the records and the autopilot configuration. Outcomes of requests, lock delays and gossip data are not in it, because they
+A restore goes through the log as a series of ``RestorePart`` commands, each with a number of encoded records (frames). Both directions
+stream, in steps of about a millisecond. A part's level is the command format version that all servers must support before it can be
+proposed.
+
+A backup contains only the records and the autopilot configuration. Request outcomes, lock delays and gossip data are omitted, because they
 belong to this cluster and this log.
 """
 
@@ -39,17 +42,17 @@ from rostra.version import VERSION
 
 PART_BYTES: Final = 128 * 1024
 PART_FRAMES: Final = 128
-"""A part of a restore ends at the first of both limits. Applying it takes a few milliseconds."""
+"""A restore part is complete when it reaches either limit. Applying it takes a few milliseconds."""
 BATCH_BYTES: Final = 16 * 1024
 BATCH_KEYS: Final = 128
-"""A batch of keys ends at the first of both limits. A key with more bytes has a frame of its own."""
+"""A batch of keys is complete when it reaches either limit. A larger key gets its own frame."""
 KEYS_AS_FRAME: Final = 8
-"""So many keys of a batch count as one of ``PART_FRAMES``, because they take as long to apply."""
+"""This many keys of a batch count as one of ``PART_FRAMES``, because they take as long to apply."""
 SAMPLE_BYTES: Final = 2048
 MAX_PLAIN_BYTES: Final = 768 * 1024
 """A larger part is always compressed, so that it fits into a command."""
 MIN_LOCK_DELAY_NS: Final = 15 * 10**9
-"""Consul's default. The session whose end began a lock delay is not in the file."""
+"""Consul's default lock delay. The file does not contain the invalidated session that caused a delay, so the real one is unknown."""
 
 
 class Backup:
@@ -85,13 +88,13 @@ class Backup:
         self._autopilot = state.autopilot
 
     def file(self) -> Iterator[bytes]:
-        """The bytes of the file. A step may yield an empty piece."""
+        """Yields the bytes of the file. Some chunks may be empty, which lets the caller yield to the event loop."""
         writer = ArchiveWriter(self._meta)
         if self._to_measure is None:
             tally = Tally()
             yield from writer.own_file(pieces(self._frames(tally)), tally.summary)
         else:
-            # The size of the state comes before it. Encoding it twice is cheap, and needs no temporary file with all secrets.
+            # Consul's format needs the size before the state. Encoding twice is cheap, and avoids a temporary file full of secrets.
             size = 0
             for piece in self._consuls_state(self._to_measure):
                 size += len(piece)
@@ -114,9 +117,11 @@ class Backup:
 
 
 class PartMaker:
-    """Joins the records of ``reader`` to the frames of the parts of a restore, and notes what the restore needs. ``sessions`` are those of
-    a file from Consul, and ``access`` has the records of access control. The keys of a file from ``unbatched_cluster`` get a frame each,
-    which saves the work of ``without_batches``."""
+    """Groups the records from ``reader`` into the frames of restore parts, and collects what else the restore needs.
+
+    ``sessions`` collects the sessions of a file from Consul, and ``access`` the ACL records. If the file was saved by
+    ``unbatched_cluster``, each key gets its own frame, which saves the work of ``without_batches``.
+    """
 
     def __init__(self, reader: SnapshotReader, restore_id: bytes, *, unbatched_cluster: str | None = None) -> None:
         self.sessions: list[Session] = []
@@ -129,18 +134,19 @@ class PartMaker:
         self._complete: list[bytes] = []
         """The parts that ``add`` has not returned yet."""
         self._held: list[bytes] = []
+        """The encoded frames of the part that is being filled."""
         self._size = 0
         self._weight = 0
-        """What the held frames count against ``PART_FRAMES``."""
+        """How much the frames of the current part count against ``PART_FRAMES``."""
         self._batch: list[KeyValue] = []
         self._batch_size = 0
         self._has_batches = False
         self._level = 1
         self._nodes: dict[str, Node] = {}
-        """The nodes whose coordinate is stored if it comes."""
+        """The nodes whose coordinate will be stored if the file contains one."""
 
     def add(self, record: Record | KeyRun) -> Sequence[bytes]:
-        """The frames of each part that is complete. Pass them through ``packed``."""
+        """Adds a record, and returns the frames of each part that is now complete. Compress them with ``packed``."""
         if isinstance(record, KeyRun):
             self._add_keys(record.keys)
         elif type(record) is KeyValue:
@@ -155,7 +161,7 @@ class PartMaker:
         return complete
 
     def rest(self) -> Sequence[bytes]:
-        """The parts that ``add`` has not returned, at the end of the file. There is at least one, which may be empty."""
+        """Returns the parts that ``add`` has not returned. Call it at the end of the file. There is at least one, which may be empty."""
         self._end_batch()
         return [*self._complete, b"".join(self._held)]
 
@@ -170,7 +176,10 @@ class PartMaker:
             yield b"".join(self._held)
 
     def first_part(self, applied_index: int) -> RestorePart:
-        """What all parts have in common, once the whole file is read. ``applied_index`` is the index of this cluster's log."""
+        """Returns an empty part with the fields that all parts share. Call it after the whole file has been read.
+
+        ``applied_index`` is the index of this cluster's log.
+        """
         level = max(self._level, VIRTUAL_LEVEL if self.virtual.has_instances else 1)
         part = RestorePart(self._restore_id, 0, b"", False, has_coordinates=level >= 2, needs_level_3=level >= 3, needs_level_4=level >= 4)
         part = replace(part, has_key_batches=self._has_batches, needs_level_5=level >= 5, needs_level_6=level >= 6)
@@ -257,11 +266,11 @@ def _level_of(frame: command_pb2.StateFrame) -> int:
 
 
 def without_batches(part: RestorePart) -> RestorePart:
-    """A part of ``PartMaker`` with a frame for each key, which does not need level 5."""
+    """Returns the part with each key batch split into one frame per key, so that it does not need level 5."""
     if not part.has_key_batches:
         return part
     reader = FrameReader()
-    reader.feed(zlib.decompressobj().decompress(part.frames, PART_BYTES))  # a larger part is one frame, and no batch
+    reader.feed(zlib.decompressobj().decompress(part.frames, PART_BYTES))  # a larger part is a single frame, never a batch
     frames: list[bytes] = []
     has_batch = False
     for data in reader.take(PART_FRAMES):
@@ -274,8 +283,11 @@ def without_batches(part: RestorePart) -> RestorePart:
 
 
 def packed(frames: bytes) -> bytes:
-    """The frames in zlib's format. Large values stay as they are if a sample shows that they are compressed or encrypted already: an
-    attempt would take nine tenths of the time of their restore."""
+    """Returns the frames in zlib format.
+
+    Large values are stored uncompressed if a sample shows that they are already compressed or encrypted. Trying to compress them would take
+    nine tenths of their restore time.
+    """
     sample = frames[len(frames) // 2 : len(frames) // 2 + SAMPLE_BYTES]
     is_dense = BATCH_BYTES < len(frames) <= MAX_PLAIN_BYTES and len(zlib.compress(sample, 1)) >= len(sample)
     return zlib.compress(frames, 0 if is_dense else 1)

@@ -1,6 +1,7 @@
-"""Writes scheduled backups to their place: a directory, or a bucket of S3. Every method blocks, so it is for a thread.
+"""Writes scheduled backups to their destination: a directory or an S3 bucket. Every method blocks, so call it in a thread.
 
-Both classes have the same methods. The name of a file is only visible when the file is complete.
+Both classes have the same methods. A backup is first written to a draft, a temporary local file, and then published, so its name appears
+only when it is complete.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from rostra.common.system import sync_file
 
 MB: Final = 1_000_000
 LEFT_FREE_BYTES: Final = (300 * MB, 3000 * MB)
-"""A backup leaves a tenth of the log's disk free, but within these limits. Below that, ``rostra status`` warns of the disk."""
+"""A backup leaves a tenth of the Raft log's disk free, clamped to this range. With less free space, ``rostra status`` warns."""
 
 
 class NoRoom(OSError):
@@ -37,7 +38,7 @@ class Unmounted(OSError):
 
 
 def is_gone(error: Exception) -> bool:
-    """Whether the error of a listing proves that the place no longer has its files."""
+    """Whether this error from listing a destination proves that its files no longer exist."""
     if isinstance(error, FileNotFoundError | NotADirectoryError | Unmounted):
         return True
     response = getattr(error, "response", None)
@@ -65,7 +66,7 @@ def append(draft: IO[bytes], data: bytes) -> None:
 
 
 def rewind(draft: IO[bytes]) -> None:
-    """Syncs the draft. The next reads begin at its start, and come from the disk where the system allows that."""
+    """Syncs the draft and seeks to its start. Drops the page cache where possible, so that the next reads come from the disk."""
     sync_file(draft.fileno())
     if hasattr(os, "posix_fadvise"):
         os.posix_fadvise(draft.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
@@ -73,7 +74,7 @@ def rewind(draft: IO[bytes]) -> None:
 
 
 class DirectoryDestination(Directory):
-    """It is created if it is missing, but not in place of a file system that was mounted there."""
+    """A directory for backups. It is created if it is missing, unless the file system that held it has been unmounted."""
 
     kind = "folder"
     look_s = 5.0
@@ -82,7 +83,7 @@ class DirectoryDestination(Directory):
     def __init__(self, path: Path) -> None:
         super().__init__(path)
         self._mount_point = ""
-        """That of the directory at the last listing."""
+        """The mount point that held the directory at the last listing."""
 
     def files(self, prefix: str = "") -> list[Stored]:
         try:
@@ -93,7 +94,7 @@ class DirectoryDestination(Directory):
         return found
 
     def draft(self, prefix: str) -> IO[bytes]:
-        """An empty file on this machine, which only this user can read. It takes the place of an earlier draft."""
+        """Creates an empty local file that only this user can read. It replaces any earlier draft."""
         self._require_mount()
         make_directory(self._path)
         path = self._path / f".{prefix}draft"
@@ -114,29 +115,29 @@ class DirectoryDestination(Directory):
         (self._path / name).unlink(missing_ok=True)
 
     def put(self, name: str, data: bytes) -> None:
-        """Stores a small file durably. Several servers may do so at once."""
+        """Stores a small file durably. Several servers may do so concurrently."""
         with changing_directory(self._path), suppress(FileExistsError), open(self._path / name, "xb") as file:
             append(file, data)
             sync_file(file.fileno())
 
     def _require_mount(self) -> None:
-        """Otherwise backups would go to the disk beneath the mount point, and be lost with this machine."""
+        """Raises ``Unmounted`` if the mount is gone. Backups would otherwise go to the disk beneath it, and be lost with this machine."""
         if self._mount_point and not os.path.ismount(self._mount_point):
             raise Unmounted(f"{self._mount_point} is no longer mounted: mount it again, or restart this server to save without it")
 
 
 class BucketDestination(Bucket):
-    """The draft is in ``TMPDIR``, without a name."""
+    """An S3 bucket for backups. The draft is an unnamed file in ``TMPDIR``."""
 
     kind = "s3"
     look_s = 30.0
-    """Each look is a request that costs money."""
+    """Longer than for a directory, because each poll is a request that costs money."""
 
     def draft(self, prefix: str) -> IO[bytes]:
         return tempfile.TemporaryFile(prefix=prefix)
 
     def publish(self, draft: IO[bytes], name: str) -> None:
-        """Also reads the object back, and removes it if it is not known to equal the draft."""
+        """Uploads the draft and reads the object back. Deletes the object unless it is confirmed to equal the draft."""
         draft.seek(0)
         digest = _md5(draft)
         draft.seek(0)
@@ -162,7 +163,10 @@ class BucketDestination(Bucket):
 
 
 def _is_elsewhere(draft: IO[bytes], data_dir: Path | None) -> bool:
-    """Whether the draft is known to be on another disk than the log. Subvolumes and overlays of one disk differ in number, not in size."""
+    """Whether the draft is known to be on a different disk than the Raft log.
+
+    Subvolumes and overlays of one disk have different device numbers but the same size, so both must differ.
+    """
     if data_dir is None:
         return False
     try:
@@ -173,7 +177,7 @@ def _is_elsewhere(draft: IO[bytes], data_dir: Path | None) -> bool:
 
 
 def _md5(file: IO[bytes]) -> str:
-    """As in the header Content-MD5. It is the one checksum that all stores know, and a bucket that locks objects demands one."""
+    """Returns the file's Content-MD5 header value. All S3 stores support this checksum, and a bucket with object lock requires one."""
     digest = hashlib.md5(usedforsecurity=False)
     while data := file.read(MB):
         digest.update(data)

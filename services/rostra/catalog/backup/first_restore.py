@@ -1,7 +1,8 @@
-"""Restores the backup of ``-init-from`` before the catalog serves or saves.
+"""Restores the backup given with ``-init-from`` before the catalog serves requests or saves backups.
 
-The copy of the file is the only note that this is still to do, and it is deleted last. The restore adds the cluster of the file to the
-ancestors in the log. So a start that finds the copy knows whether only the deletion is missing.
+The server's copy of the file is the only sign that the restore is still pending, so it is deleted last. The restore records the cluster
+that saved the file as an ancestor of this one, in the log. A server that restarts and finds the copy can therefore determine whether only
+the deletion remains.
 """
 
 from __future__ import annotations
@@ -32,14 +33,14 @@ PROGRESS_EVERY_S: Final = 5.0
 
 
 class FirstBackup(NamedTuple):
-    """The copy, and the ID of the cluster that saved it."""
+    """The server's copy of the backup file, and the ID of the cluster that saved it."""
 
     file: Path
     cluster: str
 
 
 class FirstRestore:
-    """From the constructor call until the end of ``run``, the catalog is not ready."""
+    """The initial restore. The catalog is not ready from the constructor call until ``run`` returns."""
 
     def __init__(self, parts: CatalogParts, backup: FirstBackup) -> None:
         self._parts = parts
@@ -48,7 +49,7 @@ class FirstRestore:
         parts.driver.awaits_restore = parts.access.awaits_restore = True
 
     async def run(self) -> None:
-        """Raises ``RostraError`` if another attempt cannot help."""
+        """Restores the backup, retrying temporary failures. Raises ``RostraError`` if another attempt cannot help."""
         log.info("the catalog serves nothing until the backup is restored", extra={"file": self._file})
         logged = ""
         while True:
@@ -66,11 +67,11 @@ class FirstRestore:
         log.info("the catalog has the backup, and serves")
 
     async def _restore(self) -> None:
-        from rostra.catalog.backup.restore_upload import admitting_of, restore  # only a restore pays for it
+        from rostra.catalog.backup.restore_upload import admitting_of, restore  # imported late: only a restore needs it
 
         parts, driver = self._parts, self._parts.driver
         await parts.reads.wait_until_fresh(Consistency.DEFAULT)
-        # The token of admin.env must exist first: the file closes the bootstrap.
+        # The token in admin.env must be created first, because restoring the file disables the ACL bootstrap.
         while (cluster_secrets := driver.state.store.access.cluster_secrets) is None or ONLY not in driver.state.store.access.bootstraps:
             await driver.publications.changed((ACCESS_TOPIC,))
         if self._cluster in cluster_secrets.ancestors:

@@ -1,6 +1,9 @@
-"""Raises the indexes of a running cluster before a restore (docs/design/consensus.md#indexes-after-a-recovery).
+"""Raises the log index of a running cluster before a restore (docs/design/consensus.md#indexes-after-a-recovery).
 
-The jump is one log entry that names an absolute index. So it happens on all servers or on none, and a repetition is harmless.
+Clients use indexes for blocking queries and as fencing tokens, so they must not fall below those that the backup's cluster handed out. The
+target is the recovery index, which is estimated from the backup's index and age.
+
+The jump is one log entry that names an absolute index. It therefore happens on all servers or on none, and repeating it is harmless.
 """
 
 from __future__ import annotations
@@ -19,18 +22,23 @@ CAN_FALL: Final = "Indexes and fencing tokens can fall, because the indexes coul
 
 
 class Jump(enum.Enum):
-    """When the restore of another cluster's backup raises the indexes."""
+    """When a restore of another cluster's backup raises the log index."""
 
     NEVER = enum.auto()
     BY_AGE = enum.auto()
-    """If they are below the recovery index of the backup."""
+    """Raise it if it is below the backup's recovery index."""
     UNLESS_CLEAR = enum.auto()
-    """For ``-init-from``, whose log normally starts at the recovery index. An unused log on etcd may have started earlier."""
+    """Raise it only if it is not already safely above the backup's indexes.
+
+    Used for ``-init-from``, whose log normally starts at the recovery index. An unused log on etcd may have started lower.
+    """
 
 
 async def jump_over(backup: Saved, index: int, jump_to: Callable[[int], Awaitable[int]], jump: Jump, wall_s: float) -> list[str]:
-    """Raises the index of the cluster from ``index``, if necessary. Logs and returns the warnings. An older server prevents the jump, but
-    not the restore. Other errors of ``jump_to`` are raised."""
+    """Raises the cluster's log index, currently ``index``, if necessary. Logs and returns any warnings.
+
+    A server with an older version prevents the jump, but not the restore. Other errors from ``jump_to`` propagate.
+    """
     target, is_clear = recovery_index(backup, wall_s), is_clear_of(index, backup)
     if jump is Jump.NEVER or target <= index or (jump is Jump.UNLESS_CLEAR and is_clear):
         return []
@@ -40,7 +48,7 @@ async def jump_over(backup: Saved, index: int, jump_to: Callable[[int], Awaitabl
         try:
             reached = await jump_to(target)
         except Unsupported as error:
-            # A cluster that started at the index of the clock needs no jump.
+            # A cluster whose first index was derived from the clock needs no jump.
             is_safe = is_clear and index >= LARGE
             warnings = [] if is_safe else [f"{CAN_FALL} ({error}). Upgrade or remove that server, and restore again"]
         else:

@@ -1,7 +1,8 @@
-"""Tells whether this cluster has begun empty beside the backups of a lost one (docs/design/backup.md#a-lost-cluster). Pure.
+"""Detects that this cluster has started empty next to the backups of a lost cluster (docs/design/backup.md#a-lost-cluster). Pure.
 
-Only names count, because a server cannot open sealed files. Before its first backup in a place that has those of another cluster, a
-cluster puts a *note* there. The note stays until a restore, or until the operator deletes it.
+Only file names are used, because a server cannot decrypt backups. Before a cluster saves its first backup to a destination that holds
+another cluster's backups, it writes a *note* there: a text file that marks it as having started empty. The note stays until a restore, or
+until the operator deletes it.
 """
 
 from __future__ import annotations
@@ -27,18 +28,20 @@ rostra status is critical until you do one of these:
 
 
 class Past(NamedTuple):
-    """What a cluster knows of the clusters before it, by their IDs."""
+    """The IDs of the earlier clusters that this cluster knows about."""
 
     restored: Sequence[str] = ()
-    """This log is known to have restored these, or one that continues them."""
+    """Clusters whose backup this log is known to have restored, directly or through a successor."""
     in_secrets: Sequence[str] = ()
-    """The secrets name these. That proves no restore: a server that has lost only its log brings its secrets into the new one."""
+    """Clusters named in the cluster secrets. That does not prove a restore: a server that lost only its log brings its secrets into the new
+    one."""
 
 
 def lost_backup(files: Sequence[Stored], datacenter: str, cluster: str, past: Past, now_s: float) -> Stored | None:
-    """The last backup of another cluster of this datacenter among ``files``. None if there is none, or if ``cluster`` has a past.
+    """Returns the newest backup of another cluster of this datacenter among ``files``.
 
-    A cluster with a note is empty itself. It counts only if there is no other, both as the lost one and as a restored one.
+    Returns None if there is none, or if ``cluster`` already continues an earlier cluster. A cluster that has a note started empty itself.
+    It counts as the lost or the restored cluster only if there is no other.
     """
     of_cluster = re.compile(rf"{re.escape(datacenter)}-([0-9a-f]{{{SHORT_ID}}})-(.+)")
     backups: dict[Stored, str] = {}

@@ -1,4 +1,7 @@
-"""The recovery mark: a digest of what a recovery after a total loss must bring back (docs/design/backup.md#the-schedule)."""
+"""Computes the recovery mark: a digest of the credentials that a recovery from total loss must bring back.
+
+When the mark changes, the last scheduled backup is outdated (docs/design/backup.md#the-schedule).
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,11 @@ from rostra.catalog.serving.parts import CatalogParts
 
 
 def recovery_mark(parts: CatalogParts) -> str:
-    """The mark of the secrets, members, invitations, links and management tokens. It is the same on all servers at one log index, and
-    reveals no secret. Empty unless the cluster admits its nodes."""
+    """Returns a digest of the cluster secrets, members, invitations, links and management tokens.
+
+    It is the same on all servers at a given log index, and reveals no secret. It is empty unless this is a secure cluster, in which nodes
+    must be admitted.
+    """
     if (cluster_secrets := parts.cluster_secrets()) is None:
         return ""
     access = parts.driver.state.store.access

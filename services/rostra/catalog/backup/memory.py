@@ -1,4 +1,4 @@
-"""Whether the state of a backup fits into the memory that this process can still get. A restore builds it beside the present state."""
+"""Checks that a backup's state fits into the memory available to this process. A restore builds it next to the current state."""
 
 from __future__ import annotations
 
@@ -14,17 +14,16 @@ from rostra.errors import BadRequest
 MIB: Final = 1 << 20
 KEY_BYTES: Final = 150
 RECORD_BYTES: Final = 500
-"""What a record takes in the store beyond its size in the file. Measured: 125 for a key, 310 for a check, 360 for a node, 620 for an
-instance."""
+"""Memory that a record takes in the store beyond its size in the file. Measured: 125 bytes for a key, 310 for a check, 360 for a node, 620
+for an instance."""
 WORK_BYTES: Final = 64 * MIB
-"""Most memory for the parts that are on their way through the log."""
+"""Maximum memory for the restore parts that are in flight through the log."""
 
 _CGROUPS: Final = {
     "": ("sys/fs/cgroup", "memory.max", "memory.current", ("active_file", "inactive_file")),
     "memory": ("sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", ("total_active_file", "total_inactive_file")),
 }
-"""For version 2 and version 1: the directory, the files with the limit and the usage, and the figures of the page cache, which the kernel
-gives back."""
+"""For cgroup v2 and v1: the mount directory, the limit file, the usage file, and the memory.stat counters of the reclaimable page cache."""
 
 
 def require_memory(summary: Summary, root: Path = Path("/")) -> None:
@@ -42,7 +41,7 @@ def require_memory(summary: Summary, root: Path = Path("/")) -> None:
 
 
 def _free_memory(root: Path) -> Iterator[tuple[int, str]]:
-    """The free bytes under each limit that can be read, and the name of the limit."""
+    """Yields the free bytes under each readable memory limit, with a description of that limit."""
     machine, own = _figures(root / "proc/meminfo"), _figures(root / "proc/self/status")
     if "MemAvailable" in machine:
         yield machine["MemAvailable"] + machine.get("SwapFree", 0), "the machine"
@@ -56,7 +55,7 @@ def _free_memory(root: Path) -> Iterator[tuple[int, str]]:
 
 
 def _free_in_cgroups(root: Path, controllers: str, group: Path) -> Iterator[tuple[int, str]]:
-    """The limits of all groups above also hold. In a container, only the top one may be visible."""
+    """Yields the free bytes in the cgroup and in each of its ancestors, whose limits also apply. A container may see only the top one."""
     mount, limit_file, usage_file, caches = _CGROUPS[controllers]
     for each in (group, *group.parents):
         directory = root / mount / each
@@ -67,7 +66,7 @@ def _free_in_cgroups(root: Path, controllers: str, group: Path) -> Iterator[tupl
 
 
 def _figures(path: Path) -> dict[str, int]:
-    """The numbers of a file with lines such as ``VmData: 12 kB``, in bytes."""
+    """Returns the values in a file with lines such as ``VmData: 12 kB``, in bytes."""
     rows = [row for row in map(str.split, _lines(path)) if len(row) > 1 and row[1].isdecimal()]
     return {row[0].rstrip(":"): int(row[1]) * (1024 if row[2:] == ["kB"] else 1) for row in rows}
 

@@ -1,5 +1,8 @@
-"""Names what a restore did with the tokens of a cluster that admits its nodes. It compares the file with the records before and after, so
-it repeats no rule of ``restore_trust``."""
+"""Reports what a restore did to the tokens and other ACL records of a secure cluster, in which nodes must be admitted.
+
+The report compares the backup file with the records before and after the restore, so it does not duplicate the rules in ``restore_trust``.
+Its warnings depend on the file's ``Origin``: this cluster, a lost cluster that this one replaces, or an unrelated cluster.
+"""
 
 from __future__ import annotations
 
@@ -31,13 +34,17 @@ OWN_CLUSTER: Final = "Its clients need a new invitation. To keep them, bootstrap
 
 
 class TrustReport:
-    """``cluster_secrets`` has the secrets before the restore. Without ``is_guarded``, an older server has prevented ``terms``. After
-    ``compare``, ``tokens`` has the management tokens first, and members and invitations last. ``findings`` has the other records of access
-    control."""
+    """The report of one restore. ``compare`` fills it in.
+
+    ``cluster_secrets`` are the secrets before the restore. ``is_guarded`` is False if a server with an older version prevented the restore
+    from applying ``terms``, the conditions under which tokens are restored.
+    """
 
     def __init__(self, terms: RestoreTerms, cluster_secrets: ClusterSecrets, *, is_guarded: bool) -> None:
         self.tokens: list[TokenChange] = []
+        """The changed tokens: management tokens first, then ordinary ones, then members and invitations."""
         self.findings: list[Finding] = []
+        """The other ACL records that were skipped or renamed."""
         self.warnings: list[str] = []
         self._terms = terms
         self._origin = origin_of(terms, cluster_secrets)
@@ -47,7 +54,7 @@ class TrustReport:
         self._links: list[str] = []
 
     async def compare(self, saved: Sequence[AccessRecord], before: AccessTables, after: AccessTables) -> None:
-        """``saved`` has the records of the file. Also logs the result."""
+        """Compares ``saved``, the ACL records of the file, with the tables before and after the restore. Logs the result."""
         roles = {access_key(each): each for each in saved if isinstance(each, Role)}
         async for record in in_slices(saved):
             if not isinstance(record, Token):
@@ -95,7 +102,7 @@ class TrustReport:
         self._ordinary[change] += rank == 1
 
     def _warn(self) -> None:
-        """An agent of version 0.3 passes on only these sentences, and no ``tokens``."""
+        """Summarizes the changes as warnings. An agent of version 0.3 forwards only these, and not ``tokens``."""
         warn = self.warnings.append
         if not self._is_guarded:
             count = Counter(each.change for each in self.tokens)

@@ -1,8 +1,12 @@
-"""Checks an uploaded backup file and proposes its parts to the log. The whole file is checked before the first part is proposed.
+"""Validates an uploaded backup file, and restores it by proposing its records to the log as a series of parts.
 
-The parts are kept in a temporary file (``TMPDIR``), not in memory. It has no name, so no other user can open it and it ends with the
-process. Each part is proposed when the one before it is applied here. A failure before the last part leaves the catalog unchanged: every
-server drops a restore that does not continue.
+The whole file is validated before the first part is proposed. Meanwhile the parts are kept in a temporary file (``TMPDIR``), not in memory.
+The file has no name, so no other user can open it and it disappears with the process. Each part is proposed after the previous one has been
+applied here. A failure before the last part leaves the catalog unchanged, because every server discards an incomplete restore.
+
+A secure cluster, in which nodes must be admitted, restores under ``RestoreTerms``, which keep revoked tokens from coming back. A cluster's
+ancestors are the clusters whose backups it has restored. A command's level is the format version that all servers must support; proposing a
+higher one raises ``Unsupported``, and the restore then falls back where it can.
 """
 
 from __future__ import annotations
@@ -50,23 +54,26 @@ from rostra.errors import BadRequest, Conflict, Unavailable, UnknownOutcome, Uns
 log = logging.getLogger("rostra.catalog")
 
 MAX_FILE_BYTES: Final = 1 << 30
-"""Largest file. A catalog of a million instances takes a tenth of it."""
+"""Maximum size of a backup file. A catalog of a million instances takes a tenth of it."""
 RESTORE_ID_BYTES: Final = 16
 MAX_CLUSTER_ID: Final = 64
 CHUNK_BYTES: Final = 64 * 1024
 SPOOL_STEP_BYTES: Final = 512 * 1024
 """Bytes that a thread writes to the temporary file, or reads from it, in one call."""
 LEFT_FREE_BYTES: Final = 1 << 30
-"""The log may be on the disk of the temporary file, and needs room for the same parts. So the file leaves as much free as it takes, up to
-this amount."""
+"""The temporary file leaves as much disk space free as it takes itself, up to this amount. The Raft log may be on the same disk, and needs
+room for the same parts."""
 PROGRESS_EVERY_S: Final = 0.2
 MAX_ANSWERED: Final = 1000
-"""Most findings, and most tokens, in the response to a restore."""
+"""Maximum number of findings, and of tokens, in the response to a restore."""
 
 
 class Admitting(NamedTuple):
-    """A cluster that admits its nodes. ``terms`` lack what the file says. ``has_secrets`` returns when the log has the secrets, or when
-    that takes too long."""
+    """What a restore needs to know about a secure cluster.
+
+    ``terms`` does not yet have the fields that come from the file. ``has_secrets`` returns when the log contains the cluster secrets, or
+    after a timeout.
+    """
 
     terms: RestoreTerms
     cluster_secrets: ClusterSecrets
@@ -74,10 +81,10 @@ class Admitting(NamedTuple):
 
 
 def admitting_of(parts: CatalogParts, caller: str = "", *, revives_tokens: bool = False) -> Admitting | None:
-    """None unless the cluster admits its nodes. ``caller`` is an accessor ID."""
+    """Returns the context for a restore, or None unless this is a secure cluster. ``caller`` is an accessor ID."""
 
     async def has_secrets() -> None:
-        """The leader of a new cluster stores them within a second."""
+        """Waits for the cluster secrets. The leader of a new cluster stores them within a second."""
         with suppress(TimeoutError):
             async with asyncio.timeout(HOLD_S):
                 while parts.driver.state.store.access.cluster_secrets is None:
@@ -97,8 +104,11 @@ async def restore(
     names: Revived | None = None,
     jump: Jump = Jump.NEVER,
 ) -> AsyncGenerator[RestoreProgress | Restored]:
-    """Restores a whole file. Yields its progress once the file is checked, and the result at the end. ``propose`` returns the log index at
-    which a part was applied. ``names`` are the records that the caller wants back. Raises ``BadRequest``, or any error of a write."""
+    """Restores a whole file. Yields progress once the file has been validated, and finally the result.
+
+    ``propose`` returns the log index at which a part was applied. ``names`` lists the deleted ACL records that the caller wants restored.
+    Raises ``BadRequest``, or any error of a write.
+    """
     reader = SnapshotReader()
     maker = PartMaker(reader, secrets.token_bytes(RESTORE_ID_BYTES), unbatched_cluster=None if state().ancestors else own_cluster or None)
     async with await on_disk(_Spool) as spool:
@@ -112,11 +122,12 @@ async def restore(
             if origin is Origin.THIS and terms.revived and not terms.revives_tokens:
                 require_auth_methods(revived, terms.revived, state().store.access)
         ancestors = _new_ancestors(reader.meta, maker.access, origin, known=(own_cluster, *state().ancestors))
-        # Batches alone must not end the way back to version 0.4. Ancestors and named records have level 5 too.
+        # Key batches need level 5, which rules out a rollback to version 0.4. Use them only if ancestors or revived records need that level
+        # anyway.
         propose = _with_fallback(propose, tries_batches=bool(state().ancestors or ancestors or (terms and terms.revived)))
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
-        # A backup of this cluster is ahead of it after older storage was put back.
+        # A backup of this same cluster can be ahead of it if the storage was rolled back.
         is_other_log = reader.meta.cluster != own_cluster or reader.meta.index > state().applied_index
         is_recovery = _is_recovery(reader.meta, origin, own_cluster, state())
         jump_warnings: list[str] = []
@@ -159,8 +170,10 @@ async def restore(
 
 
 def _is_recovery(meta: Meta, origin: Origin | None, own_cluster: str, state: CatalogState) -> bool:
-    """Whether the file knows more about running applications than this cluster does. Only admission tells a lost cluster from an
-    unrelated one. ``own_cluster`` is empty for ``-init-from``."""
+    """Whether the file has more recent knowledge of the running applications than this cluster.
+
+    Only a secure cluster can distinguish a lost cluster from an unrelated one. ``own_cluster`` is empty for ``-init-from``.
+    """
     if not own_cluster:
         return True
     if meta.cluster == own_cluster:
@@ -169,7 +182,7 @@ def _is_recovery(meta: Meta, origin: Origin | None, own_cluster: str, state: Cat
 
 
 def _with_fallback(propose: Callable[[RestorePart], Awaitable[int]], *, tries_batches: bool) -> Callable[[RestorePart], Awaitable[int]]:
-    """Returns a function that proposes parts with their batches of keys until an older server prevents that, and then without."""
+    """Wraps ``propose`` so that parts keep their key batches until an older server rejects one. From then on, the batches are split."""
 
     async def propose_part(part: RestorePart) -> int:
         nonlocal tries_batches
@@ -186,8 +199,10 @@ def _with_fallback(propose: Callable[[RestorePart], Awaitable[int]], *, tries_ba
 async def _begin_guarded(
     propose: Callable[[RestorePart], Awaitable[int]], first: RestorePart, terms: RestoreTerms, state: Callable[[], CatalogState]
 ) -> bool:
-    """Proposes an empty first part with the level of ``terms``. Returns False if a server before version 0.4 prevents that, which is only
-    possible while the log has no secrets."""
+    """Proposes an empty first part that requires the level of ``terms``, to test whether all servers support them.
+
+    Returns False if a server older than version 0.4 prevents that, which is possible only while the log has no cluster secrets.
+    """
     try:
         await _propose(propose, replace(first, frames=packed(b""), needs_level_4=True, terms=terms))
     except Unsupported:
@@ -200,7 +215,10 @@ async def _begin_guarded(
 async def _copy_virtual(
     propose: Callable[[RestorePart], Awaitable[int]], part: RestorePart, state: Callable[[], CatalogState]
 ) -> RestorePart:
-    """Proposes the parts that copy the current instances of virtual nodes. Takes and returns the next part, which has no records."""
+    """Proposes the parts that carry the current instances of virtual nodes (nodes without an agent) over into the restored state.
+
+    ``part`` is the next part to propose and has no records. Returns the part that comes after the copies.
+    """
     if state().store.virtual.instances:  # otherwise, the restore must not require their command level
         part = replace(part, keeps_virtual=True)
         for node, service_id in batch_starts(lambda: state().store):
@@ -215,7 +233,10 @@ async def _propose_jump(propose: Callable[[RestorePart], Awaitable[int]], index:
 
 
 def _can_raise_lock_indexes(reader: SnapshotReader, index: int) -> bool:
-    """Whether ``index`` is above the lock indexes of the file's cluster. A move from Consul loses no holder, so its lock indexes go on."""
+    """Whether ``index`` is above every lock index of the file's cluster.
+
+    False for a file from Consul: a migration loses no lock holder, so its lock indexes simply continue.
+    """
     return not reader.is_from_consul and (index >= LEAP or is_clear_of(index, reader.meta.saved))
 
 
@@ -226,8 +247,11 @@ async def _finish(
     ancestors: tuple[str, ...],
     raises_lock_indexes: bool,
 ) -> int:
-    """Proposes the last part. An older server does not prevent the restore: lock indexes then go on from the file, and later backups may
-    not name the ancestors."""
+    """Proposes the last part, which completes the restore.
+
+    A server with an older version does not prevent that. Lock indexes then continue from those in the file, and later backups may not name
+    the ancestors.
+    """
     staging = state.staging
     if raises_lock_indexes or (staging is not None and staging.restore_id == part.restore_id and staging.lowers_lock_indexes(state.store)):
         try:
@@ -241,10 +265,13 @@ async def _finish(
 
 
 def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: Origin | None, *, known: Sequence[str]) -> tuple[str, ...]:
-    """The clusters that this one begins to continue. A cluster that cannot take over the members of the file does not continue it, so
-    that its backups do not hide the only ones that bring them back."""
+    """Returns the clusters that become ancestors of this one through the restore.
+
+    If this cluster cannot take over the file's members, it gains no ancestors. Otherwise its backups would supersede the only backups from
+    which those members can be restored.
+    """
     if origin is Origin.LOST and isinstance(meta.heritage, ClusterSecrets):
-        known = (*known, *meta.heritage.ancestors, meta.cluster)  # the secrets get these, also with servers of version 0.4
+        known = (*known, *meta.heritage.ancestors, meta.cluster)  # these are recorded in the secrets, even by servers of version 0.4
     elif origin is Origin.THIS or any(isinstance(each, Token) and member_name(each) for each in saved):
         return ()
     return tuple(each for each in meta.lineage[-MAX_ANCESTORS:] if each not in known and len(each) <= MAX_CLUSTER_ID)
@@ -289,7 +316,7 @@ async def _propose(propose: Callable[[RestorePart], Awaitable[int]], part: Resto
 async def _report(
     index: int, reader: SnapshotReader, maker: PartMaker, part: RestorePart, state: CatalogState, trust: TrustReport | None
 ) -> Restored:
-    """Logs what is not as it was in the file, and returns the beginning of the same."""
+    """Logs every record that was skipped or changed, and returns the restore's result, which lists the first ``MAX_ANSWERED`` of them."""
     ended = "it ended with its locks, because a check of it is critical. Is an agent with the node ID from the file running on {}?"
     findings = [
         finding(session, ended.format(session.node))
@@ -329,7 +356,7 @@ async def _report(
 
 
 class _Spool:
-    """The compressed parts of a restore, each with its length before it. A thread compresses and writes while the caller continues."""
+    """The temporary file of length-prefixed, compressed restore parts. A thread compresses and writes while the caller continues."""
 
     def __init__(self) -> None:
         self.size = 0
@@ -345,7 +372,7 @@ class _Spool:
     async def __aexit__(self, *_: object) -> None:
         if self._writing is not None:
             self._writing.cancel()  # its outcome no longer matters
-        with suppress(OSError):  # what is left to write is of no use
+        with suppress(OSError):  # unwritten data no longer matters
             await asyncio.shield(on_disk(self._close))
 
     async def add(self, frames: bytes) -> None:

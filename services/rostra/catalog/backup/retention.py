@@ -1,6 +1,7 @@
-"""Which scheduled backups of a server stay. Pure.
+"""Chooses which of a server's scheduled backups to delete. Pure.
 
-Backups and days are counted, and no age is measured. So neither a long pause nor a clock that jumps ahead removes them all.
+The policy counts backups and days, and never measures age. Neither a long pause nor a clock that jumps ahead can therefore remove all
+backups.
 """
 
 from __future__ import annotations
@@ -14,14 +15,21 @@ DAY_S: Final = 86400
 
 
 def newest_first(files: Iterable[Stored], now_s: float) -> list[Stored]:
-    """A time in the future is from a wrong clock: it comes last."""
+    """Returns the files sorted from newest to oldest. A time in the future comes from a wrong clock, so such files come last."""
     return sorted(files, key=lambda each: (each.time_s <= now_s, each.time_s), reverse=True)
 
 
 def surplus(files: Sequence[Stored], keep: int, keep_daily: int, interval_s: int) -> list[Stored]:
-    """The files to delete, the oldest first. ``files`` has the order of ``newest_first``. These stay: the newest file, the first one of
-    each of the last ``keep`` intervals, and the last one of each of the ``keep_daily`` days before that of the newest. So backups that
-    follow changes replace only each other. Days are those of UTC. A day or an interval without a backup does not count."""
+    """Returns the files to delete, oldest first. ``files`` must be sorted by ``newest_first``.
+
+    These files are kept:
+
+    - the newest file;
+    - the first file of each of the last ``keep`` intervals, so that extra backups triggered by changes replace only each other;
+    - the last file of each of the ``keep_daily`` UTC days before the day of the newest file.
+
+    A day or an interval without a backup does not count.
+    """
     last_of_day: dict[int, Stored] = {}
     for each in files:
         last_of_day.setdefault(each.time_s // DAY_S, each)
@@ -30,12 +38,12 @@ def surplus(files: Sequence[Stored], keep: int, keep_daily: int, interval_s: int
 
 
 def regular(files: Sequence[Stored], interval_s: int) -> list[Stored]:
-    """The first file of each interval, the newest first. Intervals are counted from 1970."""
+    """Returns the first file of each interval, newest first. Intervals are counted from 1970."""
     return [*{each.time_s // max(interval_s, 1): each for each in files}.values()]
 
 
 def for_room(files: Sequence[Stored], missing_bytes: int) -> list[Stored]:
-    """The oldest files that together free this much. The newest always stays. Empty if all others would not be enough."""
+    """Returns the oldest files that together free ``missing_bytes``, never including the newest. Empty if they would not be enough."""
     chosen = []
     for each in reversed(files[1:]):
         chosen.append(each)

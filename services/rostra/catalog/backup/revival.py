@@ -1,4 +1,8 @@
-"""Finds the policies, roles, auth methods and binding rules that the caller of a restore has named, in the records of the file. Pure."""
+"""Finds the ACL records that the caller of a restore wants to revive, among the records of the backup file. Pure.
+
+In a secure cluster, a policy, role, auth method or binding rule that was deleted after the backup stays deleted, unless the caller names it
+with a flag such as ``-revive-auth-method``.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from rostra.errors import BadRequest
 
 
 def named_records(names: Revived, saved: Sequence[AccessRecord]) -> list[AccessRecord]:
-    """Each record once. Raises ``BadRequest`` for a name that the file lacks."""
+    """Returns the records that ``names`` refers to, each once. Raises ``BadRequest`` for a name that is built in or not in the file."""
     found: dict[tuple[type, str], AccessRecord] = {}
     for kind, row in REVIVABLE.items():
         records = [each for each in saved if isinstance(each, kind)]
@@ -28,7 +32,7 @@ def named_records(names: Revived, saved: Sequence[AccessRecord]) -> list[AccessR
 
 
 def by_id(records: Sequence[AccessRecord]) -> Revived | None:
-    """The records as the log names them; None if there are none."""
+    """Returns the records' keys in the form that the log stores, or None if there are no records."""
     keys = {row.field: tuple(access_key(each) for each in records if isinstance(each, kind)) for kind, row in REVIVABLE.items()}
     return Revived(**keys) if records else None
 

@@ -1,10 +1,13 @@
-"""The scheduled backups of this server (docs/design/backup.md#the-schedule).
+"""Saves, verifies and deletes this server's scheduled backups (docs/design/backup.md#the-schedule).
 
-The names of the files are the only state. Each has the cluster, the server and the time. So a restart finds out when the next backup is
-due, and a server deletes only what it has written for this cluster. A name does not tell the key or the secrets in a file. So a server
-that seals, or whose cluster admits its nodes, saves once after its start, and then whenever these change.
+The file names are the only persistent state. Each contains the cluster, the server and the time. A restarted server can therefore determine
+when the next backup is due, and deletes only files that it wrote for this cluster. A name does not show which encryption key or cluster
+secrets a file has. A server that encrypts ("seals") its backups, or belongs to a secure cluster, therefore saves once after it starts, and
+again whenever these change.
 
-Between backups the server looks at the place: whether its newest file is still there, and whether a lost cluster waits for its restore.
+Between backups, the server polls the destination. It checks that its newest file is still there, and whether this cluster has started empty
+next to the backups of a lost cluster. In that case it writes a note file there and reports a problem until one of those backups is restored
+(see ``lost_cluster``).
 """
 
 from __future__ import annotations
@@ -46,28 +49,33 @@ log = logging.getLogger("rostra.catalog")
 LOOK_S: Final = 1.0
 FIRST_RETRY_S: Final = 5.0
 LAST_RETRY_S: Final = 300.0
-"""The pause after a failure doubles up to this, or up to the interval."""
+"""The delay after a failure doubles up to this, or up to the backup interval if that is shorter."""
 LEAST_PAUSE_S: Final = 5.0
 PAUSE_FACTOR: Final = 10
-"""After a backup, changes are collected for this many times its duration, and at least for ``LEAST_PAUSE_S``."""
+"""After a backup, further changes wait for this multiple of its duration, and at least ``LEAST_PAUSE_S``, before they trigger another."""
 DISCARD_S: Final = 2.0
-"""A disk that hangs must not hold up the end of the process for longer."""
+"""Maximum time to wait for the draft's removal, so that a hung disk cannot delay the process's exit."""
 FIRST_LISTING_S: Final = 10.0
-"""How long a destination that hangs can delay the admission of replicas after a start."""
+"""Maximum time for which a hung destination can delay the admission of gateway replicas after a start."""
 SILENT_S: Final = 30.0
-"""A place that takes longer for a look counts as failing."""
+"""A destination that takes longer to respond to a poll counts as failing."""
 PIECE_BYTES: Final = 1 << 20
 
 
 class _Content(NamedTuple):
-    """What a backup must have, whatever its age. Both are empty for the plain file of a cluster that does not admit its nodes."""
+    """The properties that must be current in the newest backup, however recent it is.
+
+    ``mark`` is a digest of the members and secrets, and ``sealed_to`` is the encryption key. Both are empty for an unencrypted backup of a
+    cluster that is not secure.
+    """
 
     mark: str = ""
     sealed_to: str = ""
 
 
 class BackupSchedule:
-    """``report`` says how it goes. ``data_dir`` tells which disk has the log."""
+    """The backup schedule of this server. ``report`` has its status, ``to`` is the destination, and ``data_dir`` locates the Raft log's
+    disk."""
 
     def __init__(
         self,
@@ -89,30 +97,31 @@ class BackupSchedule:
         self._data_dir = data_dir
         self._clock = clock
         self._prefix = ""
-        """How the names of the files begin for which ``report`` holds."""
+        """The file name prefix (datacenter, cluster and server) to which ``report`` applies."""
         self._regular_s: int | None = None
-        """When the last backup by the clock was made. Backups that follow a change do not delay the next one."""
+        """When the last periodic backup was made. Backups triggered by a change do not delay the next periodic one."""
         self._saved: _Content | None = None
         """The content of the newest file; None if it is unknown or outdated."""
         self._outdated_at: float | None = None
-        """When this server noticed the oldest change that no backup has, by ``time.monotonic``."""
+        """When this server noticed the oldest change that is in no backup, by ``time.monotonic``."""
         self._pause_ends_at = 0.0
         self._store = parts.driver.state.store
-        """A restore replaces this object."""
+        """The store as last seen. A restore replaces the catalog's store object, which is how it is detected."""
         self._doubts_files = False
-        """Whether there was a restore, or a file was missed, since the first listing. Then not even a plain file is known to be current."""
+        """Whether there was a restore, or a file went missing, since the first listing. If so, not even an unencrypted file is known to be
+        current."""
         self._newest: Stored | None = None
-        """The newest file of this server, until it is missed."""
+        """The newest file of this server. Reset to None when it goes missing."""
         self._replaced_s: int | None = None
         """When a missing file last caused a backup."""
         self._moved: Stored | None = None
-        """The last missing file that was not replaced. It still counts as saved."""
+        """The last missing file that was assumed to have been moved away, and so was not replaced. It still counts as saved."""
         self._is_listed = False
-        """Whether the last listing of the place has worked."""
+        """Whether the last listing of the destination succeeded."""
         self._first_s: float = math.inf
-        """The time of the first backup that was saved before any listing had worked."""
+        """The time of the first backup that was saved before any listing had succeeded."""
         self._knows_place = False
-        """Whether the place was judged for this cluster. From then on, only its note tells of a lost cluster."""
+        """Whether the destination has been checked for a lost cluster. From then on, only the note file indicates one."""
         self._look_at = 0.0
         self._has_lost_cluster = False
         self._undecided_until = math.inf
@@ -123,7 +132,7 @@ class BackupSchedule:
         return self._has_lost_cluster or asyncio.get_running_loop().time() < self._undecided_until
 
     async def run(self, is_ready: Callable[[], bool]) -> None:
-        """Runs until cancelled. No failure ends it."""
+        """Runs the schedule until cancelled. Failures are retried."""
         self._show(self.report)
         metrics.BACKUP_LAG.labels(self._destination.kind).set_function(self._lag_s)
         retry_s = FIRST_RETRY_S
@@ -139,12 +148,12 @@ class BackupSchedule:
             await asyncio.sleep(LOOK_S)
 
     def is_due(self) -> bool:
-        """Whether ``attempt`` has something to do. Also notes a change that the newest backup lacks."""
+        """Whether ``attempt`` has work to do. Also detects any change that the newest backup lacks."""
         self._note_change()
         return self.report.is_failing or self._prefix != self._own_prefix() or self._needs_backup()
 
     async def look(self) -> None:
-        """Checks the place between two backups. If the newest one is gone, or may be gone, another is due."""
+        """Checks the destination between two backups. If the newest file is gone, or may be gone, another backup becomes due."""
         survey = asyncio.create_task(self._survey(), name="catalog: place of the backups")
         try:
             if not (await asyncio.wait([survey], timeout=SILENT_S))[0]:
@@ -157,8 +166,8 @@ class BackupSchedule:
         self._note_change()
 
     async def attempt(self) -> bool:
-        """Makes a backup unless the destination has a recent one with the present content, and then cleans up. Returns whether it has
-        succeeded."""
+        """Saves a backup unless the destination has a recent one with the current content, then deletes old ones. Returns True on
+        success."""
         files: list[Stored] = []
         try:
             if self._prefix != (prefix := self._own_prefix()):
@@ -169,7 +178,7 @@ class BackupSchedule:
                 self._show(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
             stored: list[Stored] = []
             self._undecided_until = min(self._undecided_until, asyncio.get_running_loop().time() + FIRST_LISTING_S)
-            with suppress(Exception):  # saving needs no list, and cleaning up reports the error
+            with suppress(Exception):  # saving works without a listing, and the cleanup reports the error
                 stored = await self._survey()
                 self._learn(files := self._own(stored))
             self._undecided_until = -math.inf
@@ -178,21 +187,21 @@ class BackupSchedule:
                 if not self._knows_place:
                     self._first_s = min(self._first_s, int(self._clock()))
                 await self._save(stored if self._saved is None else files)
-        except Exception as error:  # also those of botocore
+        except Exception as error:  # includes botocore's errors
             metrics.BACKUP_FAILURES.inc()
-            is_new = self._saved is None and not len(self._parts.driver.state.store.nodes)  # the first election has yet to end
+            is_new = self._saved is None and not len(self._parts.driver.state.store.nodes)  # the first election is still in progress
             level = (logging.INFO if is_new else logging.WARNING) if isinstance(error, NoLeader) else logging.ERROR
             log.log(level, "scheduled backup failed, and is tried again", extra={"to": self._to, "error": str(error) or repr(error)})
             self._show(self.report._replace(is_failing=True))
         else:
             self._show(self.report._replace(is_failing=False))
-        if not self.report.is_failing or self._surplus(files):  # a lower keep must be able to free a full quota
+        if not self.report.is_failing or self._surplus(files):  # lowering keep must be able to free a full quota
             is_clean = await self._clean_up()
             self._show(self.report._replace(cannot_delete=not is_clean))
         return not self.report.is_failing
 
     async def _survey(self) -> list[Stored]:
-        """Lists the place, and draws the conclusions. Returns the same as ``_cluster_files``."""
+        """Lists the destination, and checks it for a missing newest file and a lost cluster. Returns the same as ``_cluster_files``."""
         self._look_at = asyncio.get_running_loop().time() + self._destination.look_s
         was_listed, self._is_listed = self._is_listed, False
         try:
@@ -203,20 +212,23 @@ class BackupSchedule:
             elif is_gone(error):
                 self._miss_newest(str(error))
                 self._show(self.report._replace(last_s=None))
-            elif was_listed:  # only once, because a server may lack the right to list
+            elif was_listed:  # only once, because a server may lack permission to list
                 self._saved = None
             raise
         self._is_listed = True
         stored = self._of_cluster(listed)
         if self._newest is not None and self._newest != self._moved and self._newest not in (own := self._own(stored)):
             self._replace_unless_moved(self._newest, own, "the file is missing, or has another size")
-            if not stored:  # it is another place now, such as a file system that was mounted late
+            if not stored:  # the destination has changed, such as by a late mount
                 self._first_s, self._knows_place = math.inf, False
         await self._judge_past(listed, stored)
         return stored
 
     def _replace_unless_moved(self, newest: Stored, own: list[Stored], reason: str) -> None:
-        """Makes a backup due, but for a missing file only once in an interval: a job may move every file elsewhere."""
+        """Makes a backup due because the newest file is missing or has changed.
+
+        A missing file triggers a backup only once per interval, because an external job may be moving every file elsewhere.
+        """
         if newest == self._moved:
             return
         if all(each.name != newest.name for each in own):
@@ -234,7 +246,10 @@ class BackupSchedule:
             self._newest, self._saved, self._doubts_files = None, None, True
 
     async def _judge_past(self, listed: list[Stored], stored: list[Stored]) -> None:
-        """Keeps the note and the trouble about a lost cluster. ``listed`` has the files of the datacenter, ``stored`` this cluster's."""
+        """Writes or deletes the note file about a lost cluster, and reports or clears the problem that ``rostra status`` shows.
+
+        ``listed`` has the files of the whole datacenter, and ``stored`` those of this cluster.
+        """
         driver, note = self._parts.driver, self._cluster_prefix() + NOTE_ENDING
         if self._prefix != self._own_prefix():
             return  # the log was replaced during the listing
@@ -258,7 +273,7 @@ class BackupSchedule:
         else:
             troubles.clear(LOST_CLUSTER)
             if has_note and lost is None:
-                with suppress(Exception):  # a note that stays says nothing to a restored cluster
+                with suppress(Exception):  # a restored cluster ignores a leftover note
                     await on_disk(self._destination.delete, note)
         self._knows_place = True
 
@@ -266,7 +281,10 @@ class BackupSchedule:
         return _Content(recovery_mark(self._parts), sealing(self._parts, may_seal=True).recipient.lower())
 
     def _note_change(self) -> None:
-        """A change that is undone still counts, because another server may have saved it."""
+        """Marks the newest backup as outdated if its content is no longer current.
+
+        A change that has been undone still counts, because another server may have saved it.
+        """
         if self._store is not (store := self._parts.driver.state.store):
             self._store, self._doubts_files, self._saved = store, True, None
         if self._saved != self._content():
@@ -292,7 +310,7 @@ class BackupSchedule:
         return time_s is not None and 0 <= self._clock() - time_s < self.report.interval_s
 
     def _learn(self, files: list[Stored]) -> None:
-        """Takes from the names of the own files what they tell."""
+        """Derives the schedule's state from the names of this server's files."""
         past = [each for each in files if each.time_s <= self._clock()]
         self._regular_s = regular(past, self.report.interval_s)[0].time_s if past else None
         self._show(self.report._replace(last_s=past[0].time_s if past else None))
@@ -308,7 +326,7 @@ class BackupSchedule:
         return f"{self._cluster_prefix()}{quote(self._parts.identity.name, safe='')[:140]}-"
 
     async def _cluster_files(self) -> list[Stored]:
-        """The scheduled backups of all servers of this cluster, with the times in their names, the newest first."""
+        """Returns the scheduled backups of all servers of this cluster, newest first, dated by their names."""
         listed = await on_disk(self._destination.files, self._cluster_prefix())
         self._is_listed = True
         return self._of_cluster(listed)
@@ -329,7 +347,7 @@ class BackupSchedule:
         return surplus(files, self._keep, self._keep_daily, self.report.interval_s)
 
     async def _clean_up(self) -> bool:
-        """Deletes the files that are too many, as far as it can. Returns whether all of them are gone."""
+        """Deletes as many as it can of the files that the retention policy does not keep. Returns whether all of them are gone."""
         problem = ""
         try:
             for each in self._surplus(await self._own_files()):
@@ -337,7 +355,7 @@ class BackupSchedule:
                     await on_disk(self._destination.delete, each.name)
                 except Exception as error:
                     problem = problem or f"{each.name}: {error}"
-                    if not self._is_recent(self.report.last_s):  # slow refusals must not hold up the next backup
+                    if not self._is_recent(self.report.last_s):  # slow failures must not delay the next backup
                         break
         except Exception as error:
             problem = str(error) or repr(error)
@@ -346,10 +364,13 @@ class BackupSchedule:
         return not problem
 
     async def _save(self, earlier: list[Stored]) -> None:
-        """A restore takes the latest time in a name. So the new name comes after those of ``earlier``, also within one second, and if
-        another clock is ahead."""
+        """Writes, verifies and publishes one backup.
+
+        A restore picks the file with the latest time in its name. The new name therefore gets a later time than all of ``earlier``, even
+        within the same second or if another server's clock is ahead.
+        """
         parts, destination = self._parts, self._destination
-        await parts.reads.wait_until_fresh(Consistency.DEFAULT)  # an old state must not take the place of newer backups
+        await parts.reads.wait_until_fresh(Consistency.DEFAULT)  # a stale state must not supersede newer backups
         if self._prefix != self._own_prefix():
             raise NotReady("this server has just got the log of another cluster")
         began_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
@@ -379,10 +400,10 @@ class BackupSchedule:
             self._regular_s = now_s
         self._show(self.report._replace(last_s=now_s))
         self._note_saved(content)
-        self._note_change()  # one that came during the save
+        self._note_change()  # detects a change made during the save
 
     async def _write(self, pieces: Iterator[bytes], draft: IO[bytes]) -> int:
-        """Returns the size of the file."""
+        """Writes the pieces to the draft, and returns the size of the file."""
         held, size, time_slice = bytearray(), 0, TimeSlice()
         for piece in pieces:
             held += piece
@@ -398,7 +419,7 @@ class BackupSchedule:
         return size
 
     async def _append(self, draft: IO[bytes], data: bytes, size: int, *, is_last: bool = False) -> None:
-        """``size`` is that of the draft with the data."""
+        """Appends data to the draft, making room first if necessary. ``size`` is the draft's size including the data."""
         try:
             await on_disk(check_room, draft, size, self._data_dir)
         except NoRoom:
@@ -409,7 +430,7 @@ class BackupSchedule:
         await on_disk(append, draft, data)
 
     async def _make_room(self, draft: IO[bytes], expected_size: int, files: list[Stored]) -> None:
-        """Deletes the oldest files, but none if the backup would fail all the same. Then it raises ``NoRoom``."""
+        """Deletes the oldest files to make room. If that would not be enough, deletes none and raises ``NoRoom``."""
         try:
             await on_disk(check_room, draft, expected_size, self._data_dir)
         except NoRoom as error:
@@ -429,7 +450,7 @@ class BackupSchedule:
 
 
 async def _verify(draft: IO[bytes], opener: Opener | None) -> None:
-    """Reads the file as a restore does. Raises ``BadSnapshot``."""
+    """Verifies the draft by reading it as a restore would. Raises ``BadSnapshot``."""
     await on_disk(rewind, draft)
     reader, time_slice = SnapshotReader(), TimeSlice()
 

@@ -1,4 +1,4 @@
-"""Decides whether a backup is sealed, and whether it has the secrets of the cluster."""
+"""Decides whether a backup is encrypted ("sealed"), to which public key, and whether it includes the cluster secrets."""
 
 from __future__ import annotations
 
@@ -12,15 +12,19 @@ from rostra.common.model.admission import ClusterSecrets
 
 
 class Sealing(NamedTuple):
-    """An empty ``recipient`` stands for a plain file. ``cluster_secrets`` is what the file may contain."""
+    """``recipient`` is the public key to encrypt to, or empty for an unencrypted file. ``cluster_secrets`` are the secrets that the file
+    may contain."""
 
     recipient: str
     cluster_secrets: ClusterSecrets | None
 
 
 def sealing(parts: CatalogParts, *, may_seal: bool) -> Sealing:
-    """The setting of this server comes before that of the cluster. The backup names the recipient that was in use, so that a cluster which
-    begins from it does not return to a former key."""
+    """Returns how to save a backup. This server's ``seal_to`` setting overrides the cluster's.
+
+    The secrets in the backup name the recipient that was actually used, so that a cluster bootstrapped from it does not revert to an
+    earlier key. If encryption is configured but ``may_seal`` is False, the file is unencrypted and omits the secrets.
+    """
     cluster_secrets = parts.cluster_secrets()
     recipient = "" if parts.seal_to == NOT_SEALED else parts.seal_to or (cluster_secrets.seal_to if cluster_secrets else "")
     if recipient and not may_seal:

@@ -1,4 +1,4 @@
-"""SnapshotService: backup and restore as streams. Converts between proto and domain types."""
+"""Implements SnapshotService, which streams a backup to the client or restores one from it. Converts between proto and domain types."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ CHUNK_BYTES: Final = 128 * 1024
 
 
 class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
-    """Serves SnapshotService. If the client cancels a stream, the backup or restore ends."""
+    """Serves SnapshotService. If the client cancels a stream, the backup or restore is aborted."""
 
     def __init__(self, parts: CatalogParts, *, restores_jump: bool) -> None:
         super().__init__(parts)
@@ -53,7 +53,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         consistency = consistency_from_proto(request.consistency)
         await self._reads.wait(consistency, timeout_s(request.header))
         (await self._reads.caller(request.header, consistency)).require(Resource.ACL, Level.WRITE)  # a backup has all secrets
-        from rostra.catalog.backup.backup import Backup  # only a backup pays for it
+        from rostra.catalog.backup.backup import Backup  # imported late: only a backup needs it
         from rostra.common.backup.seal import seal
 
         recipient, cluster_secrets = self._sealing(may_seal=request.may_seal)
@@ -97,7 +97,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
             caller.require(Resource.ACL, Level.WRITE)
             self._check_free()
             yield snapshot_pb2.RestoreSnapshotResponse(accepted=snapshot_pb2.RestoreAccepted(knows_revived=True))
-            from rostra.catalog.backup.restore_upload import admitting_of, restore  # only a restore pays for it
+            from rostra.catalog.backup.restore_upload import admitting_of, restore  # imported late: only a restore needs it
 
             self._check_free()
             admitting = admitting_of(self._parts, caller.accessor_id, revives_tokens=first.revives_tokens)

@@ -1,6 +1,8 @@
-"""Keeps a restore from reviving what has ended on virtual nodes, where no agent would correct it.
+"""Keeps a restore from reviving dead instances and sessions on virtual nodes, which have no agent that would correct them.
 
-The corrections are ordinary records that follow those of the file, so servers of every version apply them alike.
+An instance that exists only in the backup is put into maintenance, as "unconfirmed", until its next heartbeat or registration. A session
+without a TTL that exists only in the backup is invalidated. These corrections are ordinary records that follow those of the file, so
+servers of every version apply them alike.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ class VirtualRecords:
         self.has_instances = False
         self._nodes: set[str] = set()
         self._marks: dict[tuple[str, str], Check] = {}
-        """A maintenance check for each instance that the file does not have in maintenance mode."""
+        """The maintenance check to add for each instance that is not already in maintenance in the file."""
         self._sessions: list[Session] = []
 
     def __bool__(self) -> bool:
@@ -48,8 +50,12 @@ class VirtualRecords:
                 pass
 
     def corrections(self, present: Store, date_ns: int, *, is_recovery: bool) -> Iterator[Record]:
-        """Yields the further records. The copy of a current instance removes its mark again (``restore_virtual``). A session that depends
-        on a missing check ends with the restore, and its locks get their lock delay."""
+        """Yields the records to append to the restore.
+
+        Instances get their maintenance check, except in the recovery of a lost cluster. ``restore_virtual`` removes it again from those
+        that also exist in the current state. Each session that no longer exists is made to depend on a check that virtual nodes lack, so
+        the restore invalidates it and its locks get their lock delay.
+        """
         if not is_recovery:
             yield from (replace(mark, status_since_ns=date_ns) for mark in self._marks.values())
         yield from (replace(each, node_checks=(SERF_HEALTH,)) for each in self._sessions if fold(each.id) not in present.sessions)

@@ -1,11 +1,13 @@
-"""The work of the leader's catalog on members and servers.
+"""The leader's management of gossip members and servers.
 
-``member_tracker``    the LAN members, as gossip reports them
-``admitted``          which members fit the records of a cluster that admits its nodes; pure
-``reconcile``         compares members with the catalog; returns the commands that are missing; pure
-``leader_loop``       proposes these commands while this server leads
-``missing_nodes``     has gossip look for the nodes that it does not show alive; ``absences`` says when they count as failed, pure
-``server_links``      checks that a separate catalog reaches the consensus of each server
-``autopilot``         keeps the Raft members equal to the servers in gossip; with ``server_health``
-``presence``          which replicas are connected; pure
+``member_tracker``  the LAN members, as gossip reports them
+``admitted``        checks members against the admission records of a secure cluster; pure
+``reconcile``       compares members with the catalog, and returns the commands that correct it; pure
+``leader_loop``     proposes these commands while this server is the leader
+``missing_nodes``   makes gossip contact the registered nodes that it does not list as alive
+``absences``        decides when such a node counts as failed; pure
+``server_links``    checks that a catalog in a separate process reaches the consensus role of each server
+``autopilot``       keeps the Raft members equal to the servers in gossip
+``server_health``   determines the health of each server for autopilot
+``presence``        tracks which replicas are connected; pure
 """

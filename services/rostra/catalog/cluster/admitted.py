@@ -1,4 +1,8 @@
-"""What the records of admitted nodes say, and which members of gossip fit them (docs/design/admission.md#members). Pure."""
+"""Checks gossip members against the admission records of a secure cluster (docs/design/admission.md#members). Pure.
+
+Each admitted node has a token, called its record here. The leader acts on a gossip member only if the member matches both that record and
+the node in the catalog.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +18,11 @@ from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE
 
 BY_AUTHORITY: Final = "admitted with the authority's key"
 BY_INVITATION: Final = "admitted with invitation "
-"""The ends of the description of a record. The ID of the invitation follows."""
+"""Suffixes of a record's description: admitted with the CA's key, or with an invitation, whose ID follows."""
 
 
 def membership_of(store: Store, record: Token) -> Membership:
-    """The membership of a record. One that was stored before the log had the secrets has none, so it is inferred."""
+    """Returns the record's membership details. They are inferred for a record that was stored before the log had the cluster secrets."""
     if record.membership is not None:
         return record.membership
     invitation_id = record.description.partition(BY_INVITATION)[2]
@@ -30,19 +34,19 @@ def membership_of(store: Store, record: Token) -> Membership:
 
 
 def is_admitted_server(store: Store, name: str) -> bool:
-    """Whether the name is that of a server's record."""
+    """Whether the node with this name was admitted as a server."""
     record = store.access.tokens.get(store.access.tokens.members.get(fold(name), ""))
     return record is not None and membership_of(store, record).is_server
 
 
 def fits(store: Store, member: Member) -> bool:
-    """Whether the leader believes the member: it has the name of a record, and the ID and the address that the node's agent registered."""
+    """Whether the leader trusts the member: its name has been admitted, and its ID and address are those that its agent registered."""
     node = store.nodes.get(fold(member.name))
     return node is not None and _describes(node, member) and _has_record(store, member)
 
 
 def is_stranger(store: Store, member: Member) -> bool:
-    """Whether the member contradicts the catalog. One that only lacks its node does not."""
+    """Whether the member is a stranger: it was not admitted, or contradicts its node in the catalog. A missing node is no contradiction."""
     node = store.nodes.get(fold(member.name))
     return not _has_record(store, member) or (node is not None and not _describes(node, member))
 

@@ -1,15 +1,18 @@
-"""Keeps the Raft members equal to the servers in gossip, one change at a time (docs/guides/operate/members.md).
+"""Autopilot: keeps the Raft members equal to the servers in gossip, one change at a time (docs/guides/operate/members.md).
 
-- A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter. In a cluster that admits
-  its nodes, it needs the record of a server.
-- A dev agent with join addresses stays a learner, because each restart empties it. If it has a vote and another kind of server has one
-  too, it is removed and added again. As the only voter, it adds no servers that can start their own cluster.
-- Others are removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know
-  counts as failed when its time for rejoining is over (``absences``).
-- A failed voter may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
-- A node that returns with another store (a wiped disk) is another member. The old voter is removed when the new member is ready to vote.
-  An old learner is removed as soon as Raft has lost it and another store of its node answers.
-- The due changes take turns, so one that fails or has no effect does not block the others.
+A Raft member is identified by its node ID and its store ID, which names its storage. Raft has *lost* a member if the leader has not heard
+from it for ``LOST_AFTER_S``.
+
+- A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter. In a secure cluster, it
+  must have been admitted as a server.
+- A dev agent with join addresses stays a learner, because it loses its data at each restart. If it is a voter and a regular server is one
+  too, it is removed and added again. While it is the only voter, it adds no servers that can bootstrap their own cluster.
+- Any other server is removed only if Raft has lost it *and* gossip says that it left or failed. A server that gossip does not list counts
+  as failed after a grace period (``absences``).
+- A failed voter may return. It therefore stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
+- A node that returns with a new store (a wiped disk) is a new member. The old voter is removed when the new member is ready to vote. An old
+  learner is removed as soon as Raft has lost it and another store of its node responds.
+- The due changes are tried in rotation, so one that fails or has no effect does not block the others.
 
 ``due_changes`` and ``Turns`` are pure.
 """
@@ -53,13 +56,13 @@ INTERVAL_S: Final = 1.0
 KEEP_VOTERS: Final = 3
 """A failed voter is removed only if this many others remain. Two voters cannot lose another one."""
 RETURN_S: Final = 60.0
-"""How long a removed server that gossip still shows alive stays out. It is leaving, or an operator removed it on purpose."""
+"""How long a removed server is not added again although gossip shows it alive. It is leaving, or an operator removed it on purpose."""
 
 
 MAX_TOLD: Final = 64
-"""Most log lines remembered, so that each is written once."""
+"""Maximum number of log lines that are remembered so that each is written only once."""
 LOST_AFTER_S: Final = 3.0
-"""Raft has lost a server that it has not heard for this long."""
+"""Raft has lost a server that it has not heard from for this long."""
 
 
 class ChangeKind(enum.Enum):
@@ -68,6 +71,7 @@ class ChangeKind(enum.Enum):
     ADD = "adding server to raft"
     MOVE = "following server to its address"
     LOOK = "looking whether the server has another store"
+    """Adds a server that Raft has lost as a learner again, to find out whether it now has a different store."""
     PROMOTE = "promoting server to voter"
     REMOVE = "removing server from raft"
 
@@ -81,7 +85,7 @@ class Change(Struct, frozen=True):
 
 
 Store: TypeAlias = tuple[str, str]
-"""A Raft member: node ID and store ID."""
+"""Identifies a Raft member: its node ID and store ID."""
 
 
 def store_of(member: RaftMember) -> Store:
@@ -89,26 +93,29 @@ def store_of(member: RaftMember) -> Store:
 
 
 class Situation(Struct, frozen=True):
-    """The facts for one decision.
-
-    ``servers`` has gossip's servers of this datacenter by node ID, in any status. Servers that gossip has reaped have their last status.
-    ``stable_since`` says since when each member has been alive and in contact. ``leaving`` has the nodes that removed themselves from Raft
-    while gossip still shows them alive. ``settled``: gossip has had time to hear of every member. ``overdue`` has the nodes that gossip
-    does not know, and whose time for rejoining is over."""
+    """The inputs for one autopilot decision."""
 
     configuration: Configuration
     servers: Mapping[str, Member]
+    """This datacenter's servers in gossip, by node ID, in any status. Reaped servers keep their last status."""
     stable_since: Mapping[Store, float]
+    """Since when each member has been alive in gossip and in contact with the leader."""
     leaving: Collection[str]
+    """The nodes that removed themselves from Raft while gossip still shows them alive."""
     settled: bool
+    """Whether gossip has had time to learn of every member."""
     last_index: int
     now: float
     overdue: Collection[str] = ()
+    """The nodes that gossip does not list, and whose grace period for rejoining is over."""
 
 
 def servers_by_id(servers: Collection[Member], configuration: Configuration) -> Mapping[str, Member]:
-    """Gossip's servers by node ID. If several servers have the same ID, the one at the address known to Raft counts. If none is at that
-    address, the ID is left out. So are servers of another cluster, which cannot be added."""
+    """Returns gossip's servers by node ID.
+
+    If several servers have the same ID, the one at the address known to Raft is used; if none is at that address, the ID is omitted.
+    Servers of another cluster are omitted too, because they cannot be added.
+    """
     claims: dict[str, list[Member]] = {}
     for server in servers:
         if (node_id := server.tags.get("id")) and may_belong_to(server.tags, cluster_tag(configuration.cluster_id)):
@@ -119,12 +126,12 @@ def servers_by_id(servers: Collection[Member], configuration: Configuration) -> 
 
 
 def due_changes(seen: Situation, settings: AutopilotConfiguration) -> Iterator[Change]:
-    """Yields the due changes, the most urgent first. Each is safe without the others, but only in this configuration."""
+    """Yields the due changes, most urgent first. Each is safe on its own, but only in the current Raft configuration."""
     members = seen.configuration.members
     if seen.configuration.engine:
-        return  # its members join and leave by themselves
+        return  # with another engine (etcd), servers join and leave automatically
     if len(members) > 1 and all(member.last_contact_ms is None for member in members):
-        return  # this server has just lost the leadership: a leader is in contact with its members
+        return  # this server has just lost leadership; a leader would have contact times
     learners = [member for member in members if not member.voter]
     candidates = [learner for learner in learners if not _is_joining_dev(learner, seen) and not learner.cannot_write]
     ready = [learner for learner in candidates if _is_ready_to_vote(learner, seen, settings)]
@@ -139,7 +146,7 @@ def due_changes(seen: Situation, settings: AutopilotConfiguration) -> Iterator[C
             yield Change(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
     yield from _found_by_gossip(seen)
     yield from _dev_voter(seen)
-    # A stable learner gets its chance of a promotion before any member is removed. The wait is limited: it may never catch up.
+    # Give a stable learner a chance to be promoted before any member is removed. The wait is limited, because it may never catch up.
     stable_for_s = [seen.now - seen.stable_since[store] for store in map(store_of, candidates) if store in seen.stable_since]
     awaits_learner = any(seconds < settings.server_stabilization_time_s for seconds in stable_for_s)
     if seen.settled and not awaits_learner:
@@ -171,14 +178,15 @@ def _is_joining_dev(member: RaftMember, seen: Situation) -> bool:
 
 
 def _others_bootstrap(seen: Situation) -> bool:
-    """Whether only dev agents vote here, and the other servers can start a cluster. As learners, they could not survive this leader."""
+    """Whether only dev agents vote here, and the other servers can bootstrap a cluster. As learners, they could not outlive this leader."""
     others = [each for each in seen.servers.values() if each.status is MemberStatus.ALIVE and DEV_JOIN_TAG not in each.tags]
     is_dev_cluster = all(_is_joining_dev(member, seen) for member in seen.configuration.members if member.voter)
     return is_dev_cluster and any(EXPECT_TAG in each.tags or BOOTSTRAP_TAG in each.tags for each in others)
 
 
 def _dev_voter(seen: Situation) -> Iterator[Change]:
-    """The removal of a dev agent that votes: it started before the servers that it joins, or a leader of version 0.7 promoted it."""
+    """Yields the removal of a dev agent that is a voter. It started before the servers that it joins, or a leader of version 0.7 promoted
+    it."""
     voters = [member for member in seen.configuration.members if member.voter]
     dev = [voter for voter in voters if _is_joining_dev(voter, seen)]
     others = [voter for voter in voters if voter not in dev]
@@ -193,16 +201,21 @@ def _is_ready_to_vote(learner: RaftMember, seen: Situation, settings: AutopilotC
 
 
 def _answers(member: RaftMember, seen: Situation) -> bool:
-    """Whether the store is known to run. ``is_lost`` is not enough: a leader counts the silence of a member from the election on, or from
-    when it was added. Only an acknowledged entry shows that it has answered."""
+    """Whether the member is known to be running.
+
+    ``is_lost`` is not enough, because a leader measures a member's silence only from the election or from when the member was added. Only
+    an acknowledged entry proves that it has responded.
+    """
     if member.voter and member.node_id == seen.configuration.leader_id:
         return True
     return bool(member.match_index) and not is_lost(member)
 
 
 def _found_by_gossip(seen: Situation) -> Iterator[Change]:
-    """The change for each server that gossip shows alive, but that Raft does not know, knows at another address, or does not hear. The
-    leader comes first, because the others forward requests to its address in the configuration."""
+    """Yields a change for each server that is alive in gossip, but that Raft does not know, knows at another address, or has lost.
+
+    The leader comes first, because the other servers forward requests to its address in the configuration.
+    """
     for node_id, server in sorted(seen.servers.items(), key=lambda each: (each[0] != seen.configuration.leader_id, each[0])):
         if server.status is not MemberStatus.ALIVE:
             continue
@@ -238,7 +251,7 @@ def _removals(seen: Situation, settings: AutopilotConfiguration) -> Iterator[Cha
 
 
 def is_lost(member: RaftMember) -> bool:
-    """Whether the leader has not heard the member for ``LOST_AFTER_S``."""
+    """Whether the leader has not heard from the member for ``LOST_AFTER_S``."""
     return member.last_contact_ms is None or member.last_contact_ms > LOST_AFTER_S * 1000
 
 
@@ -255,15 +268,19 @@ class Consensus(Protocol):
 
 
 class Departures:
-    """Nodes that removed themselves from Raft. Gossip still shows them alive for a moment, and autopilot must not add them again because of
-    that. It may do so after gossip has shown them gone, or after ``RETURN_S``."""
+    """Tracks the nodes that removed themselves from Raft.
+
+    Gossip still shows them alive for a moment, which must not make autopilot add them again. They can be added again once gossip has shown
+    them gone, or after ``RETURN_S``.
+    """
 
     def __init__(self) -> None:
         self._members: frozenset[str] = frozenset()
         self._left_at: dict[str, float] = {}
 
     def look(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> Collection[str]:
-        """The IDs of the nodes that are leaving. Call it on followers too, because a new leader must know that the former leader left."""
+        """Returns the IDs of the nodes that are leaving. Call it on followers too, because a new leader must know that the former leader
+        left."""
         members = frozenset(member.node_id for member in configuration.members)
         for node_id in self._members - members:
             self._left_at[node_id] = now
@@ -277,7 +294,7 @@ class Departures:
 
 
 class Autopilot:
-    """Runs on the primary catalog of every server, but changes something only while that server leads."""
+    """The autopilot loop. It runs in every server's catalog, except an observer, but makes changes only while that server is the leader."""
 
     def __init__(
         self,
@@ -290,8 +307,8 @@ class Autopilot:
         heartbeat_s: float,
         may_join: Callable[[str], bool] = lambda name: True,
     ) -> None:
-        """``heartbeat_s``: a healthy server may be silent for this long if there are no writes. ``may_join``: whether the server with
-        this name may become a member of Raft."""
+        """``heartbeat_s`` is how long a healthy server may be silent when there are no writes. ``may_join`` returns whether the server with
+        a given name may become a Raft member."""
         self._may_join = may_join
         self._consensus = consensus
         self._datacenter = datacenter
@@ -316,7 +333,7 @@ class Autopilot:
             await next_beat(INTERVAL_S)
 
     async def state(self) -> AutopilotState:
-        """The configuration and the health of the servers. Raises ``NotLeader`` if this server does not lead."""
+        """Returns the autopilot configuration and the health of the servers. Raises ``NotLeader`` on a follower."""
         if not self._leadership.current.is_leader:
             raise NotLeader
         configuration = await self._consensus.get_configuration(timeout_s=1.0)
@@ -337,7 +354,8 @@ class Autopilot:
         return self._health.report(seen, self._settings())
 
     def _overdue(self, configuration: Configuration, listed: Collection[Member], now: float) -> Collection[str]:
-        """The nodes in Raft that gossip has not known for too long. Followers count too, for the time when they lead."""
+        """Returns the Raft nodes that have been missing from gossip for too long. Followers track this too, in case they become the
+        leader."""
         if not self._members.is_current:
             return ()
         absent = {member.node_id for member in configuration.members} - {server.tags.get("id") for server in listed}
@@ -387,7 +405,7 @@ class Autopilot:
         await act(change.member, only_at_index=configuration.index)
 
     def _follow(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> None:
-        """Updates ``stable_since``. A member is stable while gossip shows it alive and Raft hears it."""
+        """Updates ``stable_since``. A member is stable while gossip shows it alive and Raft is in contact with it."""
         before, self._stable_since = self._stable_since, {}
         for member in configuration.members:
             server = servers.get(member.node_id)
@@ -396,7 +414,7 @@ class Autopilot:
                 self._stable_since[store_of(member)] = before.get(store_of(member), now)
 
     def _tell(self, what: str) -> None:
-        """Logs a line once, until there is nothing left to change. A failed change is repeated, and fails for the same reason."""
+        """Logs a line only once, until no change is due. A failed change is retried every tick, and usually fails for the same reason."""
         if what not in self._told:
             if len(self._told) >= MAX_TOLD:
                 self._told.clear()

@@ -1,8 +1,10 @@
-"""Keeps the catalog equal to the member list while this server leads (docs/architecture.md, "A member fails").
+"""Keeps the catalog's nodes equal to gossip's member list while this server is the leader (docs/architecture.md, "A member fails").
 
-A single change of a member is compared at once. Everything is compared when leadership begins, when gossip sends a whole list, when a
-missing node is overdue, and every minute unless both sides are as they were when they last agreed. Each command is valid only in the term
-in which it was decided, so a former leader changes nothing. The other servers must confirm a failure (docs/design/fitness.md).
+A member that changes is compared with the catalog immediately. All members are compared when this server becomes the leader, when gossip
+sends a full list, when a missing node's grace period ends, and every minute unless neither side has changed since they last agreed.
+
+Each command is valid only in the term in which it was decided, so a former leader changes nothing. The other servers must confirm a
+member's failure (docs/design/fitness.md); one that they dispute is checked again later.
 """
 
 from __future__ import annotations
@@ -33,17 +35,18 @@ log = logging.getLogger("rostra.catalog")
 
 RECONCILE_S: Final = 60.0
 TRY_AGAIN_S: Final = 1.0
-"""Pause after an error, before this leader starts again."""
+"""Delay after an error, before the leader's work restarts."""
 MAX_AT_ONCE: Final = 64
-"""Changes proposed at a time: enough to fill a batch, too few to fill the queue."""
+"""Enough to fill a batch, but too few to fill the write queue."""
 FIRST_LIST_S: Final = 1.0
 """How long a new leader waits for the first member list. Without a list there is nothing to compare."""
 RECHECK_S: Final = 0.2
-"""Pause for each disputed failure before they are checked again, up to ``TRY_AGAIN_S``. Servers detect a failure at different times."""
+"""Delay before disputed failures are checked again, per failure and at most ``TRY_AGAIN_S``. Servers detect a failure at different
+times."""
 MAX_CONFIRMED: Final = 4096
-"""Names in one request for confirmation, which must stay below the message size limit."""
+"""Maximum number of names in one request for confirmation, which must stay below the message size limit."""
 SLICE: Final = 64
-"""Members compared before other tasks run."""
+"""Number of members that are compared before yielding to other tasks."""
 
 
 class _LostLeadership(Exception):
@@ -51,8 +54,11 @@ class _LostLeadership(Exception):
 
 
 class LeaderLoop:
-    """Runs on the primary catalog of every server, but changes something only while that server leads. ``refused`` has the members that the
-    catalog refused, with the reason."""
+    """The reconciliation loop. It runs in every server's catalog, except an observer, but writes only while that server is the leader.
+
+    ``disputed`` returns those of the given members whose failure another server disputes. ``refused`` has the members whose registration
+    the catalog rejected, with the reason.
+    """
 
     def __init__(
         self,
@@ -72,7 +78,7 @@ class LeaderLoop:
         self._missing = missing
         self._disputed = disputed
         self._postponed: set[str] = set()
-        """The members whose failure was disputed. No event reports that the other servers have changed their view."""
+        """The members whose failure was disputed. They are polled, because no event reports that the other servers now agree."""
         self._leadership = leadership
         self._driver = driver
         self._reads = reads
@@ -82,7 +88,7 @@ class LeaderLoop:
         self._awaited_part: tuple[bytes, int] | None = None
         self._awaited_since = 0.0
         self._agreed: object = None
-        """``MemberTracker.mark`` before the last comparison of everything, if that found no difference."""
+        """The value of ``MemberTracker.mark`` before the last full comparison, if that found no difference."""
         self.refused: dict[str, str] = {}
 
     async def run(self) -> None:
@@ -99,7 +105,7 @@ class LeaderLoop:
             forget()
 
     async def _lead(self, term: int) -> None:
-        """Returns when this server no longer leads in that term, or when something must be tried again."""
+        """Does the leader's work. Returns when this server is no longer the leader of that term, or after an error that needs a retry."""
         try:
             await self._reads.wait_until_fresh(Consistency.DEFAULT)
             await self._members.wait_for_list(FIRST_LIST_S)
@@ -117,8 +123,11 @@ class LeaderLoop:
             await asyncio.sleep(TRY_AGAIN_S)
 
     async def _end_dead_restore(self, term: int) -> None:
-        """A restore whose next part is overdue ends with the next entry of the log. Writes one, so that an idle cluster frees the memory
-        too. A part out of order ends a restore in every version."""
+        """Aborts a restore whose next part is overdue.
+
+        Any log entry aborts such a restore. This writes one, so that an idle cluster also frees the memory. It is an out-of-order part,
+        which aborts a restore in every version.
+        """
         staging, now = self._driver.state.staging, asyncio.get_running_loop().time()
         awaited = None if staging is None else (staging.restore_id, staging.next_number)
         if awaited != self._awaited_part:
@@ -130,7 +139,7 @@ class LeaderLoop:
                 await self._writes.write(part, only_in_term=term, author=LEADER)
 
     async def _follow_changes(self, term: int) -> None:
-        """Compares each changed member at once. Returns when everything is due to be compared again."""
+        """Compares each member as soon as it changes. Returns when a full comparison is due."""
         loop = asyncio.get_running_loop()
         due = loop.time() + self._reconcile_s
         forget = self._leadership.listen(self._members.changed.set)
@@ -153,12 +162,13 @@ class LeaderLoop:
             forget()
 
     async def _reconcile(self, term: int, names: Iterable[str] | None) -> None:
-        """Compares the members of these names, or all when None. An outdated list is not compared: it could revive a dead node."""
+        """Reconciles the members with these names, or all if ``names`` is None. An outdated list is skipped, because it could revive a dead
+        node."""
         if not self._members.is_current:
             return
         if names is None:
             self._members.take_changes()
-            # First, because a missing node keeps its name and its ID from other members until it is critical.
+            # Missing nodes come first, because their names and IDs are unavailable to other members until they are critical.
             await self._do(term, reconcile_missing(await self._missing.due()))
             if (mark := self._members.mark(self._driver.state.store)) == self._agreed:
                 return

@@ -1,4 +1,7 @@
-"""Follows the LAN members in gossip. Every server does so, because a new leader must know which members were reaped before it led."""
+"""Keeps a copy of gossip's LAN member list, for autopilot and the leader's reconciliation.
+
+Every server does so, because a new leader must know which members were reaped (dropped from the list by gossip) before its election.
+"""
 
 from __future__ import annotations
 
@@ -23,47 +26,50 @@ from rostra.errors import RostraError
 log = logging.getLogger("rostra.catalog")
 
 MAX_REAPED: Final = 16_384
-"""Most reaped members remembered. The oldest are forgotten first."""
+"""Maximum number of reaped members that are remembered. The oldest are dropped first."""
 ASK_EVERY_S: Final = 1.0
 RESPONSE_S: Final = 2.0
-"""Gossip counts as unreachable if it takes longer to answer."""
+"""Gossip counts as unreachable if it takes longer to respond."""
 
 
 class MemberTracker:
     """The members of the LAN pool, by name.
 
-    ``members`` is the last list, which may be out of date unless ``is_current``. ``reaped`` has the members that were reaped while this
-    process watched, and did not return. ``settled`` is False while gossip is unreachable. ``take_changes`` returns what changed since its
-    last call. ``events`` counts what gossip has sent. ``believes`` says whether a member counts for the catalog."""
+    ``members`` is the last known list, which may be outdated unless ``is_current``. ``reaped`` has the members that were reaped while this
+    process was watching, and have not returned.
+    """
 
     def __init__(self, gossip: GossipClient, rng: random.Random, believes: Callable[[Member], bool] = lambda member: True) -> None:
         self.believes = believes
+        """Returns whether the catalog may act on a member. A secure cluster trusts only admitted members."""
         self.settled = False
+        """Whether gossip has had time to learn of every member. False while gossip is unreachable."""
         self.events = 0
+        """The number of events received from gossip."""
         self.changed = asyncio.Event()
         self._gossip = gossip
         self._rng = rng
         self._heartbeat_at = -math.inf
         self._members: dict[str, Member] = {}
         self._spellings: dict[str, set[str]] = {}
-        """The names with capital letters, by folded name."""
+        """The member names that contain capital letters, keyed by their lowercase form."""
         self._reaped: dict[str, Member] = {}
         self._servers: list[Member] | None = None
-        """None: they must be picked out again."""
+        """The cached value of ``servers``, or None if it must be recomputed."""
         self._dirty: set[str] = set()
         self._whole = True
         self._told = asyncio.Event()
         self._current_since: float | None = None
 
     async def wait_for_list(self, limit_s: float) -> None:
-        """Waits for the first member list since this process started, at most ``limit_s``."""
+        """Waits for the first member list since this process started, for at most ``limit_s``."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
                 await self._told.wait()
 
     @property
     def is_current(self) -> bool:
-        """Whether gossip has sent its list, and still answers."""
+        """Whether gossip has sent its list, and still responds."""
         return self._current_since is not None
 
     @property
@@ -87,21 +93,22 @@ class MemberTracker:
         return self._servers
 
     def mark(self, store: Store) -> object:
-        """A value that stays equal while nothing changes that a comparison of the members with the store reads, ``believes`` included."""
+        """Returns a value that changes whenever any input of a comparison between the members and the store changes, including those of
+        ``believes``."""
         tokens = store.access.tokens
         return self.events, store.agents_mark, tokens.member_changes, tokens.credentials_digest
 
     def named(self, name: str) -> list[Member]:
-        """The members of this name, compared without case as the catalog does."""
+        """Returns the members with this name, compared case-insensitively as in the catalog."""
         key = fold(name)
         return [self._members[each] for each in (key, *self._spellings.get(key, ())) if each in self._members]
 
     def believed(self, name: str) -> list[Member]:
-        """Those of ``named`` that count for the catalog."""
+        """Returns the members with this name that the catalog may act on."""
         return list(filter(self.believes, self.named(name)))
 
     def take_changes(self) -> tuple[set[str], bool]:
-        """The names that changed since the last call, and whether the whole list may have changed."""
+        """Returns the names that changed since the last call, and whether the whole list may have changed."""
         dirty, self._dirty = self._dirty, set()
         whole, self._whole = self._whole, False
         self.changed.clear()
@@ -113,7 +120,7 @@ class MemberTracker:
         self.changed.set()
 
     async def run(self) -> None:
-        """Runs until cancelled: follows gossip, again after each break."""
+        """Follows gossip until cancelled, reconnecting after each failure."""
         backoff = BackOff(self._rng)
         while True:
             try:
@@ -133,8 +140,10 @@ class MemberTracker:
         self._heartbeat_at = asyncio.get_running_loop().time()
 
     async def _keep_asking(self) -> None:
-        """Raises when gossip does not answer. It is asked only while it sends no heartbeats. The delay of a heartbeat counts toward the
-        time limit."""
+        """Raises an error when gossip stops responding.
+
+        Gossip is probed only while its heartbeats are overdue. The time by which a heartbeat is late counts toward the timeout.
+        """
         while True:
             await next_beat(ASK_EVERY_S)
             overdue_s = asyncio.get_running_loop().time() - self._heartbeat_at - ASK_EVERY_S

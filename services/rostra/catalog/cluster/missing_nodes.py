@@ -1,6 +1,8 @@
-"""Looks after the nodes with ``serfHealth`` that gossip does not show alive (docs/architecture.md, "A node that gossip does not know").
+"""Handles the registered nodes that have a ``serfHealth`` check but that gossip does not show alive (docs/architecture.md, "A node that
+gossip does not know").
 
-Every server has its gossip look for them. When their time is over, it has gossip list them as failed, and the leader makes them critical.
+This happens after gossip restarts, for example. Every server has its gossip role try to contact these nodes. After a grace period, the
+server has gossip list them as failed, and the leader marks them critical.
 """
 
 from __future__ import annotations
@@ -29,13 +31,13 @@ log = logging.getLogger("rostra.catalog")
 
 INTERVAL_S: Final = 1.0
 TURNS_FOR_MOVED: Final = 5
-"""While nothing changes, a node that gossip has at another address is sought once in so many intervals."""
+"""While nothing changes, a node that gossip lists at another address is probed once in this many intervals."""
 
 NameAndId: TypeAlias = tuple[str, str]
 
 
 class MissingNodes:
-    """Runs on the primary catalog of every server."""
+    """Tracks the missing nodes. Runs in every server's catalog, except an observer."""
 
     def __init__(
         self,
@@ -76,7 +78,7 @@ class MissingNodes:
                     log.debug("gossip was not told of missing nodes", extra={"reason": str(error)})
 
     async def due(self) -> list[Node]:
-        """The nodes that must become critical: their time for rejoining is over, and they are still missing."""
+        """Returns the nodes that must become critical: their grace period is over, and they are still missing."""
         due = []
         async for name, node_id in in_slices(self._overdue):
             store = self._driver.state.store
@@ -93,7 +95,8 @@ class MissingNodes:
         return not is_critical(store, node) or not self._has_record(node)
 
     def _has_record(self, node: Node) -> bool:
-        """Whether gossip has a member whose end removes the node. Another machine with the name in another case is none."""
+        """Whether gossip lists a member whose departure would remove the node. Another machine whose name differs only in case does not
+        count."""
         return node.name in self._members.members or self._is_listed(node, self._members.believed(node.name))
 
     async def _compare(self) -> None:
@@ -110,6 +113,7 @@ class MissingNodes:
         self._missing, self._moved = missing, moved
 
     async def _look(self) -> None:
+        """Advances the grace periods, and reports to gossip which nodes to contact and which to list as failed."""
         members = self._members
         sought, failed = self._moved.copy(), []
         now, leadership = asyncio.get_running_loop().time(), self._leadership.current
@@ -122,14 +126,17 @@ class MissingNodes:
                 if not self._has_record(node):
                     failed.append(node)
             elif node.id and not is_critical(self._driver.state.store, node) and not self._is_listed(node, listed):
-                # A critical node is not sought: it may come from the backup of another cluster, whose pool must not merge with this one.
+                # A critical node is not contacted: it may come from another cluster's backup, whose gossip pool must not merge with this
+                # one.
                 sought.append(node)
         if (sought or failed) and not await self._stays_out():
             await self._gossip.report_missing(self._some(sought), self._some(failed), RESPONSE_S)
 
     async def _stays_out(self) -> bool:
-        """Whether ``rostra leave`` has taken this server out of the cluster that its catalog remembers. A server that is still a member
-        of a working cluster, such as the only voter, must find the nodes."""
+        """Whether ``rostra leave`` has removed this server from the cluster that its catalog still describes.
+
+        A server that is still a member of a working cluster, such as the only voter, must keep searching for the nodes.
+        """
         status = await self._gossip.get_status(RESPONSE_S, without_pools=True)
         if not status.stays_out:
             return False
@@ -139,16 +146,18 @@ class MissingNodes:
         return all(member.node_id != status.identity.id for member in configuration.members)
 
     def _is_listed(self, node: Node, listed: Sequence[Member]) -> bool:
-        """Whether gossip knows the node itself. After a restart, a second machine with its name may have reached gossip before it."""
+        """Whether gossip lists this very node. After a restart, another machine with the same name may have reached gossip first."""
         return node.name in self._members.reaped or any(may_be_its(node, member) for member in listed)
 
     def _is_listed_elsewhere(self, node: Node) -> bool:
-        """Whether gossip has the node alive at another address. It may have moved, but a server that has just started may also have heard
-        of a copy first."""
+        """Whether gossip lists the node as alive at another address.
+
+        The node may have moved, but a server that has just started may also have heard from a clone of it first.
+        """
         member = self._members.members.get(node.name)
         return member is not None and member.address != node.address and member.status is MemberStatus.ALIVE and bool(node.id)
 
     def _some(self, nodes: Sequence[Node]) -> list[Member]:
-        """As many as one report takes. They are chosen at random, so that each has its turn."""
+        """Returns as many of the nodes as fit into one report to gossip. They are chosen at random, so that each is eventually included."""
         chosen = self._rng.sample(nodes, min(len(nodes), MAX_MISSING))
         return [as_member(self._driver.state.store, node, self._datacenter) for node in chosen]

@@ -1,7 +1,8 @@
-"""The leader's record of the connected replicas. Pure: the caller passes the time.
+"""The leader's record of the connected replicas: gateway and DNS processes that run without a node. Pure: the caller passes the time.
 
-Without a gateway replica, a missing heartbeat says nothing about an application, and many frameworks never register twice. Removals
-therefore wait until applications could have reached the leader.
+Each replica reports to the leader periodically. Gateway replicas also relay the TTL heartbeats of applications that have no agent. While
+none is connected, a missing heartbeat says nothing about an application, and many frameworks never register a second time. Instances are
+therefore removed only once their applications could have reached the leader.
 """
 
 from __future__ import annotations
@@ -15,22 +16,24 @@ from rostra.v1 import common_pb2
 from rostra.v1.common_pb2 import ConnectedReplica
 
 TIMEOUT_S: Final = 4 * REPORT_S
-"""Leaves a replica time to switch servers. It must stay below the shortest removal time, one minute."""
+"""How long a replica counts as connected after its last report. This leaves it time to switch servers. It must stay below the shortest
+removal time, one minute."""
 MAX_REPLICAS: Final = 4096
 BEHIND_S: Final = 1.5 * PACE_S
+"""A replica whose heartbeats are delayed by more than this is reported as late."""
 RECENT_MINUTES: Final = 5
 
 
 class Presence:
-    """Starts again with each term, and after a stall of the leader."""
+    """The replicas' latest reports. The connection times restart with each term, and after the leader has stalled."""
 
     def __init__(self) -> None:
         self._reports: OrderedDict[str, tuple[float, ConnectedReplica]] = OrderedDict()
-        """By lowercase name, the oldest first."""
+        """The time and content of each replica's last report, by lowercase name, oldest first."""
         self._paces: dict[str, tuple[float, float]] = {}
-        """The replicas whose next report is expected: when the last one arrived, and how long its heartbeats had waited."""
+        """For each replica whose next report is expected: when its last one arrived, and how long the heartbeats in it had waited."""
         self._expiries: Counter[int] = Counter()
-        """By minute."""
+        """The number of expired TTL checks in each minute."""
         self._observed_since = math.inf
         self._connected_since = 0.0
         self._gateway_at = -math.inf
@@ -61,7 +64,10 @@ class Presence:
         self._expiries[int(now // 60)] += 1
 
     def health(self, now: float) -> common_pb2.HeartbeatHealth:
-        """A silent replica looks like a dead one, so it counts as late only for ``TIMEOUT_S``."""
+        """Returns the heartbeat delay of the slowest replica, and the number of recent expiries.
+
+        A silent replica is indistinguishable from a dead one, so it counts as late only for ``TIMEOUT_S``.
+        """
         self._paces = {name: pace for name, pace in self._paces.items() if now - pace[0] <= TIMEOUT_S}
         self._expiries = Counter({minute: count for minute, count in self._expiries.items() if now // 60 - minute < RECENT_MINUTES})
         health = common_pb2.HeartbeatHealth(recent_expiries=self._expiries.total())
@@ -72,7 +78,7 @@ class Presence:
         return health
 
     def note_gateway(self, now: float) -> None:
-        """Records any sign of a gateway replica."""
+        """Records any request from a gateway replica."""
         if now - self._gateway_at > TIMEOUT_S:
             self._connected_since = now
         self._gateway_at = now

@@ -1,7 +1,11 @@
-"""Compares the member list with the catalog, and returns the commands that make them equal (docs/architecture.md, "A member fails").
+"""Compares gossip's member list with the catalog, and returns the commands that correct the catalog (docs/architecture.md, "A member
+fails").
 
-A node is removed only if its member is recorded as left or reaped, and not before gossip has settled. Absence from the member list is no
-reason to remove a node, and none to call it healthy (``missing_nodes``). This module is pure; ``leader_loop`` proposes the commands.
+A node is removed only if its member has left or been reaped (dropped by gossip after a long failure), and not before gossip has settled,
+meaning that it has had time to learn of every member. Mere absence from the list neither removes a node nor makes it healthy (see
+``missing_nodes``). Names are case-sensitive in gossip but not in the catalog, so several members can share one node name.
+
+This module is pure; ``leader_loop`` proposes the commands.
 """
 
 from __future__ import annotations
@@ -71,12 +75,14 @@ def reconcile(
     named: Callable[[str], Iterable[Member]],
     believes: Callable[[Member], bool] = lambda member: True,
 ) -> Iterator[Reconciliation]:
-    """The missing changes for ``members``, and for the members in ``reaped``.
+    """Yields the changes that the catalog needs for ``members``, and for the members in ``reaped``.
 
-    ``own_name`` is the leader's node. A leader never removes its own node; the next leader does. A recalled member has been
-    sought for long enough, so it need not wait for gossip to settle, which may never happen on a server that stays alone.
-    ``named`` returns all members with a name, in any case: the end of one does not count while another stands for the node.
-    A member that fails ``believes`` can only remove a dead node.
+    ``own_name`` is the leader's node. A leader never removes its own node; the next leader does. A recalled member is one that gossip lists
+    only because the catalog reported it missing. Its grace period is already over, so it need not wait for gossip to settle, which may
+    never happen on a server that stays alone.
+
+    ``named`` returns all members with a name, ignoring case. The departure of one is ignored while another represents the node. A member
+    for which ``believes`` returns False can only cause the removal of a node that is already critical.
     """
     for member in members:
         if not is_rostra_agent(member.tags, datacenter):
@@ -105,27 +111,30 @@ def reconcile(
 
 
 def ends_first(changes: Iterable[Reconciliation]) -> list[Reconciliation]:
-    """The changes in the order of proposing. The end of a member that came after its new name would bring the old name back."""
+    """Returns the changes in the order in which to propose them: registrations of living members come last.
+
+    If a node was renamed, a change for its old member that was applied after the new name would bring the old name back.
+    """
     return sorted(changes, key=lambda change: change.kind in (ReconciliationKind.ALIVE, ReconciliationKind.UNCHECKED))
 
 
 def is_missing(store: Store, node: Node, namesakes: Iterable[Member], datacenter: str) -> bool:
-    """Whether the node has ``serfHealth``, and none of the members with its name is alive and stands for it."""
+    """Whether the node has ``serfHealth``, and none of the members with its name is alive and has its node ID."""
     return not _is_represented(node, namesakes, datacenter) and _health(store, node.name) is not None
 
 
 def may_be_its(node: Node, member: Member) -> bool:
-    """Whether the node has the member's ID, or none."""
+    """Whether the node has the member's ID, or has no ID."""
     return not node.id or fold(node.id) == fold(member.tags.get("id", ""))
 
 
 def reconcile_missing(nodes: Iterable[Node]) -> list[Reconciliation]:
-    """Makes missing nodes critical. The nodes and their services stay."""
+    """Returns the changes that mark missing nodes critical. The nodes and their services stay registered."""
     return [_critical(node, ReconciliationKind.MISSING) for node in nodes]
 
 
 def as_member(store: Store, node: Node, datacenter: str) -> Member:
-    """What the catalog knows of the member of a missing node. It knows neither its gossip port nor its version."""
+    """Returns a gossip member for a missing node, built from the catalog, which knows neither its gossip port nor its version."""
     tags = {ROLE_TAG: CLIENT_ROLE, "dc": datacenter, "id": node.id, "build": ""}
     if (service := store.services.get((fold(node.name), fold(CONSUL_SERVICE)))) is not None:
         tags |= {ROLE_TAG: SERVER_ROLE, "port": str(service.port)}
@@ -155,7 +164,10 @@ def _alive(store: Store, member: Member, datacenter: str) -> Reconciliation | No
 
 
 def _isolated_runner(store: Store, member: Member) -> Iterator[Reconciliation]:
-    """Fails the check of a runner that cannot write results, so that the others take its share. Its agent restores the check."""
+    """Fails the check of a runner (an agent that runs checks for other nodes) that cannot reach a server to write its results.
+
+    The other runners then take over its share. The runner's agent later restores the check.
+    """
     check = store.checks.get((fold(member.name), RUNNER_CHECK))
     if check is None or check.status is HealthStatus.CRITICAL or not reaches_no_server(member.tags):
         return
@@ -165,10 +177,12 @@ def _isolated_runner(store: Store, member: Member) -> Iterator[Reconciliation]:
 
 
 def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
-    """Keeps a failing node check while the other results are outdated, as after a reboot. Unlike ``serfHealth``, it ends no session.
+    """Adds a failing node check while the node's other results are outdated, as after a reboot. Unlike ``serfHealth``, it invalidates no
+    session.
 
-    The agent removes this check like any that it does not know. The leader does too once local has reported, because it may add the
-    check after that sync."""
+    The agent removes this check during its sync, like any check that it does not know. The leader also removes it once the local role has
+    reported, because it may have added the check after that sync.
+    """
     has_check = (fold(member.name), OUTDATED_CHECK) in store.checks
     is_outdated = member.tags.get(AWAITS_TAG) == OUTDATED_RESULTS
     if has_check == is_outdated or (node := _known(store, member)) is None:
@@ -181,7 +195,7 @@ def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
 
 
 def _node(old: Node | None, member: Member) -> Node:
-    """The node with its name, address and ID from gossip. All else that its agent registered stays while the node ID is the same."""
+    """Returns the node with the name, address and ID from gossip. Its other fields are preserved unless the node ID has changed."""
     node = Node(member.name, member.address, member.tags.get("id", ""), tagged_addresses(member.address))
     if old is None or (old.id and fold(old.id) != fold(node.id)):
         return node
@@ -194,7 +208,7 @@ def _node(old: Node | None, member: Member) -> Node:
 
 
 def _failed(store: Store, member: Member) -> Reconciliation | None:
-    """Marks the node as critical. The node and its services stay."""
+    """Returns the change that marks the node critical, if one is needed. The node and its services stay registered."""
     node = _known(store, member)
     return None if node is None or is_critical(store, node) else _critical(node, ReconciliationKind.FAILED)
 
@@ -205,9 +219,9 @@ def _critical(node: Node, kind: ReconciliationKind) -> Reconciliation:
 
 
 def _gone(store: Store, member: Member, kind: ReconciliationKind, *, is_believed: bool) -> Reconciliation | None:
-    """Removes the member's node, or a dead node with exactly its name.
+    """Returns the change that removes the member's node, or a critical node with exactly the member's name.
 
-    Gossip has one record for a name, so that node has no member of its own that could leave or be reaped. The evidence of its death is
+    Gossip has one record per name, so such a node has no member of its own that could leave or be reaped. The only evidence of its death is
     silence, so it counts as reaped, which the other servers must confirm.
     """
     node = store.nodes.get(fold(member.name))
@@ -221,7 +235,7 @@ def _gone(store: Store, member: Member, kind: ReconciliationKind, *, is_believed
 
 
 def _is_succeeded(store: Store, member: Member, named: Callable[[str], Iterable[Member]], datacenter: str) -> bool:
-    """Whether a living member stands for the node with this member's name. Case counts in gossip, but not in the catalog."""
+    """Whether a living member represents the node with this member's name. Names are case-sensitive in gossip, but not in the catalog."""
     node = store.nodes.get(fold(member.name))
     return node is not None and _is_represented(node, named(member.name), datacenter)
 
@@ -231,8 +245,10 @@ def _is_represented(node: Node, namesakes: Iterable[Member], datacenter: str) ->
 
 
 def _known(store: Store, member: Member) -> Node | None:
-    """The member's node. None if there is none, or if another node now has the name. A node without ID and without ``serfHealth`` was
-    never a member's, but registered later under its name."""
+    """Returns the member's node, or None if there is none or a different node now has that name.
+
+    A node with neither an ID nor ``serfHealth`` never belonged to a member; it was registered later under the same name.
+    """
     node = store.nodes.get(fold(member.name))
     if node is None or not may_be_its(node, member) or (not node.id and _health(store, node.name) is None):
         return None
@@ -245,7 +261,7 @@ def _health(store: Store, name: str) -> HealthStatus | None:
 
 
 def _shows(store: Store, check: Check) -> bool:
-    """Whether the node has this state. A critical one must also have this reason."""
+    """Whether the node's stored ``serfHealth`` has the status of ``check``, and also its output if it is not passing."""
     old = store.checks.get((fold(check.node), fold(SERF_HEALTH)))
     return old is not None and old.status is check.status and (check.status is HealthStatus.PASSING or old.output == check.output)
 
@@ -255,7 +271,7 @@ def _check(node: str, status: HealthStatus, output: str) -> Check:
 
 
 def _has_service(store: Store, name: str, wanted: Service) -> bool:
-    """Whether the node has this service. Only name and port count: other agents find servers by them, and the node's agent may change the
-    rest."""
+    """Whether the node has this service. Only name and port are compared: other agents find servers by them, and the node's agent may
+    change the rest."""
     service = store.services.get((fold(name), fold(CONSUL_SERVICE)))
     return service is not None and (service.name, service.port) == (wanted.name, wanted.port)

@@ -1,7 +1,7 @@
-"""The health of the servers as the leader sees it, from Raft and gossip, and since when it has been so. Pure.
+"""Determines for autopilot whether each server is healthy, and since when, from the leader's view of Raft and gossip. Pure.
 
-A server is healthy only if both vouch for it, and it does not report that it is unfit (docs/design/fitness.md). What is not known counts
-as not healthy.
+A server is healthy only if both Raft and gossip show it as working, and it does not report itself as unfit (docs/design/fitness.md). An
+unknown state counts as unhealthy.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from rostra.common.text.durations import format_duration
 
 UNKNOWN: Final = "none"
 STALLED_S: Final = 3.0
-"""A server that lacks committed entries must store one within this time. Its disk may hang, and a server before version 0.3 does not tell
-that its disk is full."""
+"""A server that lacks committed entries must store one within this time to stay healthy. Its disk may hang, and a server older than version
+0.3 does not report a full disk."""
 
 _IN_GOSSIP: Final = {
     MemberStatus.ALIVE: "",
@@ -32,8 +32,11 @@ _IN_GOSSIP: Final = {
 
 
 class Observation(Struct, frozen=True):
-    """The facts for one report. ``servers`` are the servers in gossip, by node ID; None: gossip does not answer. A healthy server may be
-    silent for ``heartbeat_s``. ``now_ns`` is the wall clock, and ``now`` a monotonic one."""
+    """The inputs for one health report.
+
+    ``servers`` are the servers in gossip, by node ID, or None if gossip is not responding. A healthy server may be silent for
+    ``heartbeat_s``. ``now_ns`` is wall-clock time, and ``now`` is monotonic time.
+    """
 
     configuration: Configuration
     servers: Mapping[str, Member] | None
@@ -45,7 +48,7 @@ class Observation(Struct, frozen=True):
 
 
 class _Past(Struct):
-    """One server at the last report. ``behind_since``: since when it has lacked committed entries without storing one."""
+    """One server's state at the last report. ``behind_since`` is since when it has lacked committed entries without storing one."""
 
     healthy: bool | None = None
     since_ns: int = 0
@@ -60,24 +63,24 @@ class ServerHealth:
         self._past: dict[tuple[str, str], _Past] = {}
 
     def report(self, seen: Observation, settings: AutopilotConfiguration) -> AutopilotState:
-        """The servers in the Raft configuration, in order of name."""
+        """Returns the health of the servers in the Raft configuration, sorted by name."""
         members = sorted(seen.configuration.members, key=lambda member: (member.node_name, member.store_id))
         servers = [self._server(member, seen, settings) for member in members]
         self._past = {key: self._past[key] for key in ((member.node_id, member.store_id) for member in members)}
         voters = [server for server in servers if server.voter]
-        quorum = 1 if seen.configuration.engine else len(voters) // 2 + 1  # another engine has its own quorum elsewhere
+        quorum = 1 if seen.configuration.engine else len(voters) // 2 + 1  # another engine (etcd) has its own quorum
         healthy = sum(server.healthy for server in voters)
         return AutopilotState(settings, servers, max(0, healthy - quorum))
 
     def forget(self) -> None:
-        """Forgets everything, because only the leader can judge the servers."""
+        """Clears the history. Call it on a follower, because only the leader can determine the servers' health."""
         self._past.clear()
 
     def _server(self, member: RaftMember, seen: Observation, settings: AutopilotConfiguration) -> AutopilotServer:
         gossip = None if seen.servers is None else seen.servers.get(member.node_id)
         leads = member.node_id == seen.configuration.leader_id
         last_index = seen.last_index if leads else member.match_index or 0
-        # A new leader counts the silence of a server from the election on. Only an acknowledged entry shows that the server has answered.
+        # A new leader measures silence only from its election. Only an acknowledged entry proves that the server has responded.
         contact_ms = 0 if leads else member.last_contact_ms if last_index else None
         past = self._past.setdefault((member.node_id, member.store_id), _Past())
         if last_index != past.last_index or last_index >= seen.last_index:
@@ -107,7 +110,7 @@ class ServerHealth:
 
 
 def _against_gossip(server: Member | None, seen: Observation) -> str:
-    """Why gossip does not vouch for the server; empty if it does."""
+    """Returns why the server is unhealthy according to gossip, or an empty string."""
     if seen.servers is None:
         return "the leader's gossip does not answer"
     if server is None:
@@ -125,7 +128,7 @@ def _against_gossip(server: Member | None, seen: Observation) -> str:
 
 
 def _against_raft(member: RaftMember, contact_ms: int | None, past: _Past, seen: Observation, settings: AutopilotConfiguration) -> str:
-    """Why the leader cannot count on the server for the next entry; empty if it can."""
+    """Returns why the leader cannot rely on the server to store the next entry, or an empty string."""
     behind = seen.last_index - past.last_index
     if member.cannot_write:
         return "its disk is full"

@@ -1,6 +1,6 @@
-"""Checks the connections from a catalog in its own process to the consensus of each server (docs/design/fitness.md).
+"""Checks that a catalog running in its own process can reach the consensus role of each server (docs/design/fitness.md).
 
-Session renewals go directly to the leader's server port, so a working log does not show that they arrive.
+Session renewals go directly to the leader's server port, so a working log does not prove that they arrive.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ RESPONSE_S: Final = 2.0
 
 
 class ServerLinks:
-    """The result of the last check."""
+    """Probes the servers periodically, and keeps the result of the last round."""
 
     def __init__(self, identity: Identity, consensus: Configurations, connect: ConnectElsewhere) -> None:
         self._identity = identity
@@ -39,7 +39,8 @@ class ServerLinks:
         return [each.node_id for each in self._unreached]
 
     def hindrance(self, contact: Contact) -> str:
-        """Returns why clients should use another server although the last report of consensus was good, or an empty text."""
+        """Returns why clients should use another server although ``contact``, the last report from consensus, was good. Empty if they need
+        not."""
         if not contact.is_sound:
             return ""
         if not self._reaches_own:
@@ -62,7 +63,7 @@ class ServerLinks:
         try:
             configuration = await self._consensus.get_configuration(RESPONSE_S)
         except RostraError as error:
-            self._reaches_own = not isinstance(error, Timeout)  # a refused connection also ends the streams, which report it
+            self._reaches_own = not isinstance(error, Timeout)  # a refused connection also breaks the streams, which report it
             return
         self._reaches_own = True
         others = [each for each in configuration.members if each.node_id != self._identity.id and each.address]

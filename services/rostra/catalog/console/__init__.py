@@ -1,17 +1,18 @@
-"""The data of the web console, calculated from the state when it is asked for.
+"""The data of the web console, computed from the state on request.
 
-``servicer``   ConsoleService
-``change_lists``  lists of the latest changes; ``history`` has the states of a service over time; pure
-``rows``       services, nodes and instances with their health; pure
-``kept_rows``  the rows of all services and nodes, kept while they do not change
-``sums``       when the checks of all services and nodes last changed, for a first list
-``window``     filters and sorts rows, and selects those on the screen; pure
-``overview``   what is wrong, the worst first; pure
-``impact``     what a node takes with it; pure
-``finder``     the best hits for a text; pure
-``locks``      locked keys with their sessions; pure
-``agentless``  counts the instances and sessions of virtual nodes
-``unrun``      counts the checks that nobody runs
-``scans``      goes through instances and keys in slices
-``messages``   rows as messages
+``servicer``      ConsoleService
+``change_lists``  lists of the latest changes; pure
+``history``       the health of a service over time; pure
+``rows``          services, nodes and instances with their health; pure
+``kept_rows``     caches the rows of all services and nodes until they change
+``sums``          when the checks of each service and node last changed, for the first list
+``window``        filters and sorts rows, and selects those on the screen; pure
+``overview``      the current problems, worst first; pure
+``impact``        what the failure of a node would affect; pure
+``finder``        the best search results for a text; pure
+``locks``         locked keys with their sessions; pure
+``agentless``     counts the instances and sessions of virtual nodes
+``unrun``         counts the checks that no agent executes
+``scans``         iterates over instances and keys without blocking the event loop
+``messages``      converts rows to protobuf messages
 """

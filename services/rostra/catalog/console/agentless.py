@@ -1,4 +1,8 @@
-"""Counts what is registered on virtual nodes, and what would outlive its application."""
+"""Counts the instances and sessions on virtual nodes, for the status report and the metrics.
+
+Virtual nodes hold the records of applications that have no agent. The counts single out records that would outlive their application:
+instances without a check, and sessions with neither a TTL nor a check.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,7 @@ _CONNECTED: Final = Gauge(
 
 
 async def count_agentless(store: Store, caller: Caller) -> AgentlessCounts:
-    """Counts the records that the caller may read. Only a caller who may not read all instances causes a scan."""
+    """Counts the records that the caller may read. Scans them only if some instances are hidden from the caller."""
     index, counts = store.virtual, AgentlessCounts()
     if may_hide_instances(caller):
         async for key, service in in_slices(entries_behind(lambda key: store.services.behind(key, CHUNK), (VIRTUAL_PREFIX, ""))):
@@ -57,7 +61,8 @@ async def count_agentless(store: Store, caller: Caller) -> AgentlessCounts:
 
 
 def reached_limit(store: Store, limits: AgentlessSettings) -> str:
-    """Names the limit that refuses new registrations, if any. A limit of 0 disables the feature, and is never reached."""
+    """Returns the name of the limit that blocks new registrations, or an empty string. A limit of 0 disables the feature, and is never
+    reached."""
     index = store.virtual
     if 0 < limits.max_instances <= index.instances:
         return f"agentless.max_instances ({limits.max_instances:,})"

@@ -1,7 +1,8 @@
-"""Answers ListChanges from the latest changes. Pure.
+"""Builds the response to ListChanges, the web console's list of recent changes. Pure.
 
-The rings have up to 30,000 changes, and a console asks again after each change. So only the changes on the screen become rows. The others
-are counted, and without a filter not even looked at.
+The catalog keeps recent changes, called effects, in two ring buffers: one for nodes, services and checks, and one for keys. They hold up to
+30,000 changes, and a console sends a new request after each change. Only the changes on the screen are therefore converted to rows. The
+others are only counted, and without a filter they are not even inspected.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ from rostra.v1.console_pb2 import CHANGE_KIND_KEY, CHANGE_KIND_UNSPECIFIED, Chan
 DEFAULT_ROWS: Final = 200
 MAX_ROWS: Final = 1000
 STEPS: Final = 60
-"""Steps of ``ListChangesResponse.per_step``."""
+"""Number of time buckets in the histogram ``ListChangesResponse.per_step``."""
 AT_ONCE: Final = 64
-"""Changes that are counted in one step of ``scan``."""
+"""Number of changes that one step of ``scan`` counts."""
 MAX_DESCRIPTION: Final = 200
 MILLISECOND_NS: Final = 1_000_000
 
@@ -39,7 +40,7 @@ _time_ns = attrgetter("time_ns")
 
 
 class Sight:
-    """What a caller may see of the changes. The same nodes and services come again and again, so the responses are kept."""
+    """Decides which changes a caller may see. Caches its decisions, because the same nodes and services recur."""
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
@@ -48,7 +49,7 @@ class Sight:
         self._known: dict[tuple[str, str], bool] = {}
 
     def sees(self, node: str, service: str) -> bool:
-        """Whether the caller may see the service on the node; without a service, the node itself."""
+        """Whether the caller may see the service on the node, or the node itself if ``service`` is empty."""
         if self.sees_all:
             return True
         known = self._known.get((node, service))
@@ -66,8 +67,10 @@ class Sight:
 
 
 class ChangeList:
-    """One answer. It is about the changes at the time of the constructor call. Other work may run between two steps of ``scan``.
-    ``token_of`` finds a token by its accessor ID. With ``keys_once``, the rows have only the last change of each key."""
+    """Builds one response, from the changes as of the constructor call. Other work may run between the steps of ``scan``.
+
+    ``token_of`` finds a token by its accessor ID. With ``keys_once``, the rows include only the last change of each key.
+    """
 
     def __init__(
         self,
@@ -81,7 +84,7 @@ class ChangeList:
     ) -> None:
         self._keys_once = keys_once
         self._token_of = token_of
-        # Not ``allows``, which in report mode would log the right as missing.
+        # Bypasses ``caller.allows``, which in report-only mode would log a missing permission.
         self._hides_authors = not caller.permissions.allows(Resource.ACL, Level.READ, "")
         kind = request.kind
         with_keys = has_keys(request)
@@ -101,7 +104,7 @@ class ChangeList:
         self._next = 0
 
     def scan(self) -> Iterator[None]:
-        """Makes the rows, then counts."""
+        """Builds the rows, then the histogram. Yields regularly, so that the caller can let other tasks run."""
         last = 0
         keys = _last_of_each(self._keys) if self._keys_once else self._keys
         for index, group in groupby(merge(reversed(self._effects), reversed(keys), key=_index, reverse=True), key=_index):
@@ -120,7 +123,7 @@ class ChangeList:
             yield from self._count(self._keys, self._sight.sees_all_keys and not self._query)
 
     def answer(self) -> console_pb2.ListChangesResponse:
-        """The response without ``meta``."""
+        """Returns the response, without ``meta``."""
         return console_pb2.ListChangesResponse(
             now_ms=self._now_ms,
             reaches_ms=self._reaches_ms,
@@ -132,7 +135,7 @@ class ChangeList:
         )
 
     def _count(self, ring: Sequence[AnyEffect], matches_all: bool) -> Iterator[None]:
-        """Adds the changes to the steps. They are in order of time."""
+        """Adds the matching changes, which must be in time order, to the histogram."""
         if not matches_all:
             found: list[AnyEffect] = []
             for start in range(0, len(ring), AT_ONCE):
@@ -155,7 +158,7 @@ class ChangeList:
         return (not self._query or any(self._query in text.lower() for text in texts)) and self._sight.sees(effect.node, effect.service)
 
     def _instances(self, effect: Effect) -> int:
-        """The number of instances whose state changed with the effect, as far as they are asked for and may be seen."""
+        """Returns the number of instances whose state this effect changed. Counts only those that match the request and are visible."""
         sees, service = self._sight.sees, self._service
         return sum(sees(effect.node, name) and (not service or name.lower() == service) for name, *_ in effect.moves)
 
@@ -202,12 +205,15 @@ class ChangeList:
 
 
 def has_keys(request: console_pb2.ListChangesRequest) -> bool:
-    """Whether the request asks for changes of keys too."""
+    """Whether the request includes changes to keys."""
     return request.kind in (CHANGE_KIND_UNSPECIFIED, CHANGE_KIND_KEY) and not (request.service or request.node)
 
 
 def reaches_ms(changes: Changes, *, with_effects: bool = True, with_keys: bool, now_ms: int) -> int:
-    """The first millisecond since when all these changes are known. If that is the beginning of the log, the time of the first change."""
+    """Returns the time, in milliseconds, since which the buffers hold every change of the selected kinds.
+
+    If they reach back to the start of the log, this is the time of the first change.
+    """
     before_ns = max(changes.before_ns if with_effects else 0, changes.keys_before_ns if with_keys else 0)
     if before_ns:
         return before_ns // MILLISECOND_NS + 1
@@ -216,14 +222,14 @@ def reaches_ms(changes: Changes, *, with_effects: bool = True, with_keys: bool, 
 
 
 def _between(ring: Iterable[AnyEffect], since_ms: int, until_ms: int) -> Sequence[AnyEffect]:
-    """A copy of the ring from one time until before another; 0: everything."""
+    """Returns a copy of the changes from ``since_ms`` up to but excluding ``until_ms``. A bound of 0 means no bound."""
     found = tuple(ring)
     end = bisect_left(found, until_ms * MILLISECOND_NS, key=_time_ns) if until_ms else len(found)
     return found[bisect_left(found, since_ms * MILLISECOND_NS, key=_time_ns) : end]
 
 
 def _last_of_each(ring: Sequence[AnyEffect]) -> Sequence[AnyEffect]:
-    """The last change of each key and each removed prefix, the oldest first."""
+    """Returns the last change of each key and of each removed prefix, oldest first."""
     return sorted(dict(zip(map(attrgetter("key", "is_prefix"), ring), ring, strict=True)).values(), key=_index)
 
 
@@ -232,7 +238,7 @@ def _key_text(effect: KeyEffect) -> str:
 
 
 def _joined(changes: Iterable[Change]) -> list[Change]:
-    """Joins like changes. What differs between them is left empty."""
+    """Merges changes of the same kind, transition and author into one row. Fields that differ between them are left empty."""
     rows: dict[tuple[object, ...], Change] = {}
     for change in changes:
         row = rows.setdefault((change.kind, change.before, change.after, change.removed, change.by.kind, change.by.accessor), change)

@@ -1,6 +1,6 @@
-"""Finds services, nodes, instances, tags, keys and prepared queries by a text.
+"""Ranks the results of the web console's search, which covers services, nodes, instances, tags, keys and prepared queries.
 
-The order is: names that equal the text, names that begin with it, names that contain it, and then matches in details such as metadata.
+The order is: names that equal the text, names that start with it, names that contain it, and then matches in details such as metadata.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ IN_DETAIL: Final = 3
 
 
 class HitKind(enum.IntEnum):
-    """What was found. Of equally good hits, the first kind comes first."""
+    """The kind of a search result. Hits of equal rank are sorted in this order."""
 
     SERVICE = 0
     NODE = 1
@@ -48,7 +48,7 @@ Order: TypeAlias = tuple[int, HitKind, str, str, str]
 
 
 class Finder:
-    """Takes what may match, and keeps the best hits. Raises ``BadRequest``."""
+    """Collects candidates, and keeps the best hits. Raises ``BadRequest`` for an empty query or too high a limit."""
 
     def __init__(self, query: str, limit: int = 0) -> None:
         if limit > MAX_HITS:
@@ -61,7 +61,7 @@ class Finder:
         self._found: list[tuple[Order, Hit]] = []
 
     def add_service(self, row: ServiceRow) -> None:
-        """Looks at the name of a service and at its tags."""
+        """Searches the name and the tags of a service."""
         if self.query not in row.text:
             return
         self.add(Hit(HitKind.SERVICE, row.name, detail=str(row.total), state=row.state), (row.key,))
@@ -69,17 +69,18 @@ class Finder:
             self.add(Hit(HitKind.TAG, row.name, tag, detail=str(count), state=row.state), (tag.lower(),))
 
     def add_node(self, row: NodeRow) -> None:
-        """Looks at the name, the ID, the address and the metadata of a node."""
+        """Searches the name, the ID, the address and the metadata of a node."""
         if self.query in row.text:
             hit = Hit(HitKind.NODE, row.node.name, detail=row.node.address, state=row.state)
             self.add(hit, (row.key, row.node.id.lower(), row.node.address.lower()), self.entry_in(row.node.meta))
 
     def entry_in(self, meta: Mapping[str, str]) -> str:
-        """Returns the first entry of the metadata that contains the text, as ``key=value``; empty: none."""
+        """Returns the first metadata entry that contains the text, as ``key=value``, or an empty string."""
         return next((entry for key, value in meta.items() if self.query in (entry := f"{key}={value}").lower()), "")
 
     def add(self, hit: Hit, words: Iterable[str], detail: str = "") -> None:
-        """Keeps the hit if one of its words, in lower case, matches. If only ``detail`` matches, the hit shows it."""
+        """Adds the hit if one of ``words``, which are lowercase, contains the text. If only ``detail`` contains it, the hit shows that
+        detail."""
         rank = min((self.rank(word) for word in words if self.query in word), default=None)
         if rank is None and self.query in detail.lower():
             rank, hit = IN_DETAIL, replace(hit, detail=detail)
@@ -89,11 +90,11 @@ class Finder:
                 self._keep()
 
     def rank(self, word: str) -> int:
-        """How well a word matches that contains the text; 0 is best."""
+        """Returns the rank of a word that contains the text: 0 if it is equal, 1 if it starts with the text, otherwise 2."""
         return 0 if word == self.query else 1 if word.startswith(self.query) else 2
 
     def hits(self) -> list[Hit]:
-        """The best hits, in order."""
+        """Returns the best hits, in order."""
         self._keep()
         return [hit for _, hit in self._found]
 

@@ -1,6 +1,6 @@
-"""Answers GetServiceHistory: how many instances of a service were in each state over time. Pure.
+"""Builds the response to GetServiceHistory, the web console's chart of how many instances of a service were in each state. Pure.
 
-It starts from the present instances, and goes back through the latest changes.
+It counts the current instances, and then undoes the catalog's recent changes one by one to go back in time.
 """
 
 from __future__ import annotations
@@ -24,21 +24,20 @@ MAX_STEPS: Final = 240
 
 
 class Step(Struct, frozen=True, gc=False):
-    """The number of instances in each state from ``time_ms`` on. The number of a state is its place in ``counts``."""
+    """The number of instances in each state from ``time_ms`` on. ``counts`` is indexed by the value of the state."""
 
     time_ms: int
     counts: tuple[int, ...]
 
     def is_worse(self, other: Step) -> bool:
-        """The fewer instances are usable, the worse. If that is equal, the number of critical ones counts."""
+        """Whether this point has fewer usable instances than ``other``, or equally many and more critical ones."""
         mine, others = self.counts, other.counts
         usable, other_usable = mine[PASSING] + mine[WARNING], others[PASSING] + others[WARNING]
         return usable < other_usable or (usable == other_usable and mine[CRITICAL] > others[CRITICAL])
 
 
 class ServiceHistory:
-    """One answer. It is about the state and the changes at the time of the constructor call. Other work may run between two steps of
-    ``scan``."""
+    """Builds one response, from the state and changes as of the constructor call. Other work may run between the steps of ``scan``."""
 
     def __init__(self, state: CatalogState, request: console_pb2.GetServiceHistoryRequest, caller: Caller, now_ms: int) -> None:
         self._sight = Sight(caller)
@@ -49,11 +48,11 @@ class ServiceHistory:
         self._effects = tuple(state.changes.effects)
         self._counts = self._present(state)
         self._meant: dict[tuple[str, str], bool] = {}
-        """Whether the instances of a service name on a node are asked for and may be seen."""
+        """For each node and service name, whether its instances match the request and are visible to the caller."""
         self._steps: list[Step] = []
 
     def scan(self) -> Iterator[None]:
-        """Goes back in time, then thins out the steps."""
+        """Computes the points, newest first, and downsamples them. Yields regularly, so that the caller can let other tasks run."""
         steps, counts, from_ns = self._steps, self._counts, self._from_ms * MILLISECOND_NS
         for effect in reversed(self._effects):
             if effect.time_ns < from_ns:
@@ -72,7 +71,7 @@ class ServiceHistory:
             yield from self._thin_out()
 
     def answer(self) -> console_pb2.GetServiceHistoryResponse:
-        """The response without ``meta``."""
+        """Returns the response, without ``meta``."""
         steps = map(_step_to_proto, reversed(self._steps))
         return console_pb2.GetServiceHistoryResponse(now_ms=self._now_ms, reaches_ms=self._reaches_ms, steps=steps)
 
@@ -101,7 +100,7 @@ class ServiceHistory:
         return meant
 
     def _thin_out(self) -> Iterator[None]:
-        """Keeps the last and the worst step of each part of the time."""
+        """Splits the time range into buckets, and keeps the last and the worst point of each."""
         newest = self._steps[0]
         end_ms = max(self._now_ms, newest.time_ms)
         width_ms = (end_ms - self._from_ms) / (MAX_STEPS // 2 - 1) or 1
@@ -120,6 +119,9 @@ class ServiceHistory:
 
 
 def _step_to_proto(step: Step) -> console_pb2.HistoryStep:
-    """A count is negative if the caller sees only some changes of a node, because its name has changed letter case."""
+    """Converts a point, clamping its counts at 0.
+
+    A count can be negative if the case of a node's name has changed, so that the caller sees only some of its changes.
+    """
     counts = {state.name.lower(): max(0, step.counts[state]) for state in State}
     return console_pb2.HistoryStep(time_ms=step.time_ms, instances=console_pb2.StateCounts(**counts))

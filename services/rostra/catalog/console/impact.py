@@ -1,4 +1,4 @@
-"""What a node takes with it when it stops."""
+"""Computes, for the web console, how many usable instances each service would have left if a node stopped."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rostra.catalog.console.rows import USABLE, InstanceRow, ServiceRow
 
 
 class Impact(Struct, frozen=True):
-    """A service, and its usable instances with the node and without it."""
+    """A service, with the number of its usable instances now (``usable``) and without the node (``left``)."""
 
     service: str
     usable: int
@@ -19,7 +19,7 @@ class Impact(Struct, frozen=True):
 
 
 def impact_of(instances: Iterable[InstanceRow], services: Iterable[ServiceRow]) -> list[Impact]:
-    """The services of which a node has these instances: first those with the fewest usable instances left."""
+    """Returns the impact on each service among a node's ``instances``, sorted by the fewest usable instances left."""
     here: Counter[str] = Counter()
     for instance in instances:
         here[instance.instance.service.name.lower()] += instance.state in USABLE

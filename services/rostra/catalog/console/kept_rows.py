@@ -1,9 +1,10 @@
-"""The rows of all services and nodes, kept from one request to the next.
+"""Caches the rows of the web console's service and node lists between requests.
 
-A row is calculated from the state when a list is asked for, and again when the topic of its service or node has changed since. So a
-catalog that nobody looks at does nothing for the console, and neither does the state machine.
+A row is computed from the state when a list is requested, and recomputed only if the topic of its service or node has changed since. While
+no console is open, neither the catalog nor its state machine does any work for it.
 
-Callers who may see the same share their rows. What a caller may not see is left out before anything is counted.
+Callers that may read the same records (have the same visible set) share their rows. Records that a caller may not see are excluded before
+anything is counted.
 """
 
 from __future__ import annotations
@@ -32,13 +33,13 @@ _NODE: Final = itemgetter(0)
 KEEP_S: Final = 180.0
 """How long rows are kept after the last request for them."""
 MAX_KEPT: Final = 16
-"""Most visible sets whose rows are kept. Those of the longest unused are calculated anew."""
+"""Maximum number of visible sets whose rows are cached. The least recently used is evicted."""
 
 Row = TypeVar("Row", ServiceRow, NodeRow)
 
 
 class _Kept(Struct, Generic[Row], frozen=True, gc=False):
-    """``as_of`` is the applied index before anything for the row was read. It is valid until its topic changes after that."""
+    """A row and the applied index, ``as_of``, from before it was computed. The row is valid until its topic changes after that index."""
 
     topic: Topic
     as_of: int
@@ -46,7 +47,7 @@ class _Kept(Struct, Generic[Row], frozen=True, gc=False):
 
 
 class HealthRows:
-    """The rows that callers like this one may see. Both lists are as new as the state was at the call, or newer."""
+    """The cached rows for one visible set. Both lists are at least as new as the state at the time of the call."""
 
     def __init__(self, state: Callable[[], CatalogState], members: Callable[[], Mapping[str, Member]], caller: Caller) -> None:
         self._state = state
@@ -58,12 +59,12 @@ class HealthRows:
         self._services: dict[str, _Kept[ServiceRow]] = {}
         self._nodes: dict[str, _Kept[NodeRow]] = {}
         self._sums: Sums | None = None
-        """For the first list of services. Its request may be cancelled halfway; then the next one goes on with it."""
+        """Precomputed data for the first list of services. If that request is cancelled halfway, the next one reuses it."""
         self._standings: dict[str, Standing | None] = {}
-        """Of the nodes that the present calculation has met; None: the caller may not see the node."""
+        """The health of each node that the current computation has visited. None if the caller may not see the node."""
 
     async def services(self) -> list[ServiceRow]:
-        """The services, in no particular order. Names that differ only in case are one service, as for DNS."""
+        """Returns the services, in no particular order. Names that differ only in case are one service, as for DNS."""
         async with self._lock:
             state, time_slice, present = self._begin(), TimeSlice(), {}
             as_of, index_of = state.applied_index, state.topics.of
@@ -85,7 +86,7 @@ class HealthRows:
             return [kept.row for kept in present.values() if kept.row is not None]
 
     async def nodes(self) -> list[NodeRow]:
-        """The nodes, in no particular order."""
+        """Returns the nodes, in no particular order."""
         async with self._lock:
             state, time_slice, present = self._begin(), TimeSlice(), {}
             as_of, index_of, members = state.applied_index, state.topics.of, self._members()
@@ -104,18 +105,18 @@ class HealthRows:
             return [kept.row for kept in present.values() if kept.row is not None]
 
     def services_on(self, node: str) -> list[Service]:
-        """Those on the node of that folded name."""
+        """Returns the visible services on the node with this lowercase name."""
         services = self._state().store.services_on(node)
         return services if self._sees_all else [each for each in services if self._caller.allows(Resource.SERVICE, Level.READ, each.name)]
 
     def checks_on(self, node: str) -> list[Check]:
-        """Those of the node of that folded name and of its services."""
+        """Returns the visible checks of the node with this lowercase name, including those of its services."""
         store = self._state().store
         checks = store.checks_on(node)
         return checks if self._sees_all else [each for each in checks if sees_check(self._caller, each, store)]
 
     def _begin(self) -> CatalogState:
-        """The present state. Forgets all rows if another store has replaced theirs."""
+        """Starts a computation and returns the current state. Clears the cache if the store has been replaced, as by a restore."""
         state = self._state()
         if state.store is not self._store:
             self._store = state.store
@@ -138,8 +139,10 @@ class HealthRows:
         return tally.row(name)
 
     async def _summed_service(self, store: Store, name: str, sums: Sums, time_slice: TimeSlice) -> ServiceRow | None:
-        """The same row, but only the instances that are not passing are read. None if some spell the name differently: their tags are
-        counted apart."""
+        """Returns the same row as ``_service``, but reads only the instances that are not passing.
+
+        Returns None if the instances spell the service's name differently, because the store counts the tags of each spelling separately.
+        """
         key, use = fold(name), store.name_uses.get(name)
         keys = store.instance_keys(key)
         if use is None or use.instances != len(keys):
@@ -169,7 +172,7 @@ class HealthRows:
         )
 
     def _standing(self, store: Store, key: str) -> Standing | None:
-        """The standing of a node by its own checks. None if the caller may not see the node."""
+        """Returns a node's health according to its own checks, or None if the caller may not see the node."""
         if key not in self._standings:
             node = store.nodes.get(key)
             is_seen = node is not None and (self._sees_all or sees_node(self._caller, node.name))
@@ -178,22 +181,22 @@ class HealthRows:
 
 
 class KeptRows:
-    """``HealthRows`` by visible set."""
+    """The ``HealthRows`` of each recently used visible set."""
 
     def __init__(self, state: Callable[[], CatalogState], members: Callable[[], Mapping[str, Member]]) -> None:
         self._state = state
         self._members = members
         self._rows: dict[str, tuple[HealthRows, float]] = {}
-        """With the time of the last request for them. The longest unused come first."""
+        """The rows and the time of their last use, least recently used first."""
 
     def __len__(self) -> int:
         return len(self._rows)
 
     def of(self, caller: Caller, now: float) -> HealthRows:
-        """The rows that this caller may see."""
+        """Returns the rows that this caller may see."""
         name = visible_set(caller, CATALOG)
         for resource in CATALOG:
-            caller.allows_all(resource, Level.READ, "")  # in report mode, every caller sees all, and this logs who should not
+            caller.allows_all(resource, Level.READ, "")  # in report-only mode every caller sees everything; this logs what would be denied
         known = self._rows.pop(name, None)
         rows = HealthRows(self._state, self._members, caller) if known is None else known[0]
         self._rows[name] = (rows, now)
@@ -202,7 +205,7 @@ class KeptRows:
         return rows
 
     def sweep(self, now: float) -> None:
-        """Frees the rows that nobody has asked for during ``KEEP_S``."""
+        """Frees the rows that have not been requested for ``KEEP_S``."""
         for name, (_, used) in tuple(self._rows.items()):
             if now - used >= KEEP_S:
                 del self._rows[name]

@@ -1,4 +1,4 @@
-"""The locked keys with the sessions that hold them."""
+"""Builds the web console's list of locked keys, with the sessions that hold them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Lock(Struct, frozen=True):
 
     @property
     def ttl_ms(self) -> int:
-        """The time to live of the session; 0: none."""
+        """The session's TTL, or 0 if it has none."""
         return math.ceil(parse_duration(self.session.ttl) * 1000) if self.session is not None and self.session.ttl else 0
 
     @property
@@ -31,19 +31,19 @@ class Lock(Struct, frozen=True):
 
     @property
     def text(self) -> str:
-        """What a search looks at."""
+        """The lowercase text that a search is matched against."""
         words = () if self.session is None else (self.session.name, self.session.node)
         return "\0".join((self.record.key.decode(errors="replace"), *words)).lower()
 
 
 class LockList:
-    """Takes locked keys in order. Raises ``BadRequest`` for an invalid limit."""
+    """One page of the list. Add the locked keys in sorted order. Raises ``BadRequest`` for an invalid limit."""
 
     def __init__(self, query: str, after: bytes, limit: int) -> None:
         self.rows: list[Lock] = []
         self.total = 0
         self.next = b""
-        """The last key of this part, if others follow."""
+        """The last key of this page if more follow, otherwise empty."""
         self._query = query.lower()
         self._after = after
         self._limit = row_limit(limit)

@@ -1,4 +1,5 @@
-"""Converts rows to the messages of ConsoleService, and its windows to domain values."""
+"""Converts the web console's rows to the protobuf messages of ConsoleService, and a request's window (filter, order and page) from its
+message."""
 
 from __future__ import annotations
 
@@ -25,7 +26,7 @@ MAX_SHOWN_TAGS: Final = 20
 
 
 def window_from_proto(message: console_pb2.Window) -> Window:
-    """Raises ``BadRequest`` for a state that does not exist. ``Selection`` checks the rest."""
+    """Converts a window. Raises ``BadRequest`` for an unknown state; ``Selection`` validates the other fields."""
     try:
         state = State(message.state) if message.state else None
     except ValueError:
@@ -49,7 +50,7 @@ def counts_to_proto(counts: Mapping[State, int]) -> console_pb2.StateCounts:
 
 
 def tags_to_proto(tags: Mapping[str, int], most: int = MAX_SHOWN_TAGS) -> list[console_pb2.TagCount]:
-    """The most frequent tags; of equally frequent ones, the first by name."""
+    """Returns the most frequent tags. Ties are sorted by name."""
     first = sorted(tags.items(), key=lambda item: (-item[1], item[0]))[:most]
     return [console_pb2.TagCount(tag=tag, instances=count) for tag, count in first]
 
@@ -138,7 +139,7 @@ def problem_to_proto(problem: Problem) -> console_pb2.Problem:
 
 
 def lock_to_proto(lock: Lock, since_ns: int) -> console_pb2.Lock:
-    """``since_ns``: since when the key has been locked; 0: unknown."""
+    """Converts a lock. ``since_ns`` is when the key was locked, or 0 if that is unknown."""
     message = console_pb2.Lock(
         key=lock.record.key,
         session=lock.record.session,
@@ -167,8 +168,11 @@ def state_to_proto(state: State) -> console_pb2.HealthState.ValueType:
 
 
 def target_of(definition: CheckDefinition) -> str:
-    """What a check looks at and how often, for example ``GET http://10.0.3.17:8080/health every 10s``; empty if the catalog does not know.
-    Arguments of scripts are left out, because they may contain secrets."""
+    """Describes a check's target and interval, for example ``GET http://10.0.3.17:8080/health every 10s``. Empty if the catalog does not
+    know them.
+
+    Script arguments are omitted, because they may contain secrets.
+    """
     words = []
     kind = next((kind for kind in CHECK_KINDS if kind.api_name and getattr(definition, kind.field)), None)
     if kind is not None:

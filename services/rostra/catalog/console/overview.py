@@ -1,14 +1,14 @@
-"""What is wrong now, the worst first.
+"""Builds the web console's overview: the current problems, worst first.
 
-1. services that give their clients nothing
-2. nodes that failed, or have a critical check of their own
-3. services with fewer usable instances than instances
+1. services without a usable instance
+2. nodes that have failed, or have a critical node check
+3. services with some unusable instances
 4. warnings
 
-A node that is not well is one problem. What it does to its services is no other one, unless they have nothing left; its line names
-them. Maintenance is no problem: an operator knows of it.
+An unhealthy node counts as one problem, and its line names the services that it affects. Those services are separate problems only if they
+have no usable instance left. Maintenance is not a problem, because an operator knows of it.
 
-The removal of a dead node also removes the services that ran only there. That repairs nothing, so they are listed as gone for a day.
+Removing a dead node also removes the services that ran only there. That fixes nothing, so they are listed as gone for a day.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from rostra.common.access.caller import Caller
 
 MAX_PROBLEMS: Final = 100
 MAX_NAMES: Final = 5
-"""Most names in each list of services of a node."""
+"""Maximum number of service names in each list on a node's line."""
 GONE_MS: Final = 24 * 3600 * 1000
 
 
 class Problem(Struct, frozen=True):
-    """One line: a service or a node. ``rank`` is the number of its group above."""
+    """One line of the overview, about a service or a node. ``rank`` is its group in the list above, counted from 0."""
 
     rank: int
     state: State
@@ -60,12 +60,12 @@ class Overview(Struct, frozen=True):
 
     @property
     def is_well(self) -> bool:
-        """Whether there is something, and nothing is wrong with it."""
+        """Whether there are services or nodes, and none of them has a problem."""
         return not self.problem_count and bool(self.services or self.nodes)
 
 
 class Problems:
-    """Takes the rows of all services, then those of all nodes."""
+    """Collects the problems. Add the rows of all services first, then those of all nodes."""
 
     def __init__(self) -> None:
         self._services: Counter[State] = Counter()
@@ -93,7 +93,8 @@ class Problems:
             self._found.append(Problem(rank, row.state, row.since_ms, node=row.node.name, reason=row.reason, reason_count=1))
 
     def overview(self, services_on: Callable[[str], Sequence[str]]) -> Overview:
-        """The overview of all rows. ``services_on`` returns the key of the service of each instance on the node with that name."""
+        """Returns the overview of all added rows. ``services_on`` returns the key of the service of each instance on the node with that
+        name."""
         self._found.sort(key=lambda problem: (problem.rank, -problem.since_ms, problem.service or problem.node))
         return Overview(
             services=self._services,
@@ -103,7 +104,8 @@ class Problems:
         )
 
     def _of_node(self, problem: Problem, services_on: Callable[[str], Sequence[str]]) -> Problem:
-        """The problem of a node with its instances, the services that it reduces, and those that have had nothing left since it failed."""
+        """Adds to a node's problem its number of instances, the services that it degrades, and those without a usable instance since it
+        failed."""
         if not problem.node:
             return problem
         services = services_on(problem.node)
@@ -120,8 +122,10 @@ class Problems:
 
 
 def gone_services(changes: Changes, present: Container[str], caller: Caller, now_ms: int) -> list[Problem]:
-    """Returns the services whose last instance was removed with a critical node during ``GONE_MS``, the latest first. ``present`` has the
-    keys of the services that exist."""
+    """Returns the services whose last instance was removed together with a critical node within ``GONE_MS``, latest first.
+
+    ``present`` has the keys of the services that currently exist.
+    """
     sight, node, service = Sight(caller), EffectKind.NODE, EffectKind.SERVICE
     first_ns = (now_ms - GONE_MS) * MILLISECOND_NS
     removals = [each for each in changes.effects if not each.after and each.time_ns >= first_ns]
@@ -138,8 +142,11 @@ def gone_services(changes: Changes, present: Container[str], caller: Caller, now
 
 
 def well_since_ms(changes: Changes, caller: Caller, now_ms: int) -> int:
-    """Since when there has been no problem, if there is none now: since the last fault ended, or what had it was removed. If the
-    server remembers no such change, since the first one that it remembers."""
+    """Returns the time since which there has been no problem, assuming that there is none now.
+
+    This is when the last unhealthy record recovered or was removed. If the server remembers no such change, it is the start of the
+    remembered changes.
+    """
     sight = Sight(caller)
     for effect in reversed(changes.effects):
         if effect.before in (WARNING, CRITICAL) and sight.sees(effect.node, effect.service):

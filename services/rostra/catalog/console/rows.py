@@ -1,4 +1,7 @@
-"""The rows of the lists: services and nodes with their health."""
+"""The rows of the web console's lists: services, nodes and instances with their health.
+
+A ``Standing`` is the combined result of some checks: the worst state, since when, and the reason.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +17,16 @@ from rostra.common.model.plain import place_of
 
 MILLISECOND_NS: Final = 1_000_000
 SEPARATOR: Final = "\x1f"
-"""Joins the parts of a key. It stays what it is in URLs and JSON."""
+"""Joins the parts of a row's key. This character survives URLs and JSON unchanged."""
 USABLE: Final = (PASSING, WARNING)
-"""DNS gives the address of such an instance by default."""
+"""The states in which DNS returns an instance's address by default."""
 
 
 class Row(Protocol):
-    """What every row can be selected and ordered by. ``key`` is unique in its list, in lower case. ``text`` is what a search looks at, in
-    lower case."""
+    """The fields by which every row can be filtered and sorted.
+
+    ``key`` is unique in its list. ``text`` is what a search is matched against. Both are lowercase.
+    """
 
     @property
     def key(self) -> str: ...
@@ -36,8 +41,10 @@ class Row(Protocol):
 
 
 class ServiceRow(Struct, frozen=True, gc=False):
-    """A service. ``instances`` has the number in each state. ``own_faults``: how many fail, or have a warning, by a check of their own and
-    not only by their node."""
+    """A service. ``instances`` has the number of instances in each state.
+
+    ``own_faults`` is the number of instances with a critical or warning check of their own, not only of their node.
+    """
 
     key: str
     name: str
@@ -60,7 +67,7 @@ class ServiceRow(Struct, frozen=True, gc=False):
 
 
 class NodeRow(Struct, frozen=True, gc=False):
-    """A node. ``failed``: gossip lost it."""
+    """A node. ``failed`` says that gossip has marked it as failed."""
 
     key: str
     node: Node
@@ -88,7 +95,7 @@ class InstanceRow(Struct, frozen=True, gc=False):
 
     @property
     def address(self) -> str:
-        """Where clients reach it."""
+        """The address at which clients reach the instance."""
         return place_of(self.instance)[0]
 
     @property
@@ -98,7 +105,7 @@ class InstanceRow(Struct, frozen=True, gc=False):
 
 
 class ServiceTally:
-    """Counts the instances of one service."""
+    """Accumulates the instances of one service into its row."""
 
     __slots__ = ("_first_ns", "_instances", "_latest_ns", "_own_faults", "_passing", "_reasons", "_tags")
 
@@ -112,11 +119,11 @@ class ServiceTally:
         self._passing = 0
 
     def add(self, service: Service, node: Standing, checks: Sequence[Check]) -> None:
-        """Adds an instance: the standing of its node, and its own checks."""
+        """Adds an instance, given the health of its node and its own checks."""
         self._tags.append(service.tags)
         since_ns = node.since_ns
         if node.state is PASSING:
-            for check in checks:  # ``standing_of`` and ``worse`` in one: nearly all instances are passing, and there may be 100,000
+            for check in checks:  # inlines ``standing_of`` and ``worse``: nearly all of up to 100,000 instances are passing
                 if check.status is not CHECK_PASSING:
                     break
                 if check.status_since_ns > since_ns:
@@ -129,7 +136,7 @@ class ServiceTally:
         self._add_unwell(node, standing_of(checks))
 
     def add_passing(self, count: int, latest_ns: int) -> None:
-        """Adds passing instances. The last of them began to pass at ``latest_ns``. Their tags are not counted."""
+        """Adds passing instances. The last of them started passing at ``latest_ns``. Their tags are not counted."""
         self._passing += count
         self._latest_ns = max(self._latest_ns, latest_ns)
 
@@ -143,10 +150,11 @@ class ServiceTally:
         self._own_faults += state is not MAINTENANCE and own.state is not PASSING
 
     def row(self, name: str, tags: Mapping[str, int] | None = None) -> ServiceRow | None:
-        """The row of the service with that name; None without an instance. ``tags`` None: those that were counted.
+        """Returns the service's row, or None if it has no instance. If ``tags`` is None, the tags of the added instances are used.
 
-        Without a usable instance, it is so since the last one became unusable; with fewer, since the first of those that are missing now;
-        with all, since the last change."""
+        The row's ``since_ms`` depends on its state. With no usable instance, it is when the last one became unusable. With some unhealthy
+        instances, it is when the earliest of them entered its state. With all passing, it is the time of the last change.
+        """
         if self._passing:
             self._instances[PASSING] = self._passing
         if not self._instances:
@@ -179,7 +187,8 @@ class ServiceTally:
         return tags
 
     def _state(self) -> State:
-        """As clients see it: a service that gives them nothing is critical, even if all of it is in maintenance."""
+        """Returns the state as clients see it. A service without a usable instance is critical, even if all instances are in
+        maintenance."""
         if not any(state in self._instances for state in USABLE):
             return CRITICAL
         if WARNING in self._instances or CRITICAL in self._instances:
@@ -188,7 +197,7 @@ class ServiceTally:
 
 
 def node_row(node: Node, standing: Standing, *, serf_health: Check | None, is_server: bool, version: str) -> NodeRow:
-    """The row of a node. ``standing`` is that of its own checks. Only members of the pool have ``serf_health``."""
+    """Returns a node's row. ``standing`` is the result of its node checks. Only gossip members have a ``serf_health`` check."""
     kind = "" if serf_health is None else "server" if is_server else "client"
     return NodeRow(
         key=node.name.lower(),
@@ -204,7 +213,7 @@ def node_row(node: Node, standing: Standing, *, serf_health: Check | None, is_se
 
 
 def instance_row(instance: ServiceInstance, standing: Standing) -> InstanceRow:
-    """The row of an instance. Instances are ordered by service ID, then by node."""
+    """Returns an instance's row. Its key sorts by service ID, then by node."""
     key = f"{instance.service.id}{SEPARATOR}{instance.node.name}".lower()
     return InstanceRow(key, instance, standing.state, standing.since_ns // MILLISECOND_NS)
 

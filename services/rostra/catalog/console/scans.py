@@ -1,4 +1,5 @@
-"""Goes through instances and keys in slices, since there may be very many."""
+"""Lists instances and runs the search for the web console. There may be very many records, so each scan regularly yields to the event
+loop."""
 
 from __future__ import annotations
 
@@ -23,11 +24,11 @@ from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.plain import place_of
 
 MAX_KEYS: Final = 100_000
-"""Of more keys, a search finds only those that begin with the text."""
+"""Maximum number of keys that a substring search covers. Beyond these, it finds only keys that start with the text."""
 
 
 async def instances(store: Store, caller: Caller, *, service: str, node: str, service_id: str = "") -> AsyncIterator[InstanceRow]:
-    """The instances of a service, on a node, or both, that the caller may see. Names and IDs are folded; an empty one means any."""
+    """Yields the visible instances of a service, on a node, or both. Names and IDs must be lowercase; an empty one matches any."""
     if service:
         keys = [key for key in store.instance_keys(service) if not node or key[0] == node]
     else:
@@ -41,7 +42,7 @@ async def instances(store: Store, caller: Caller, *, service: str, node: str, se
 
 
 async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows, sees_key: Callable[[bytes], bool]) -> list[Hit]:
-    """The best hits among everything that the caller may see."""
+    """Returns the best hits among everything that the caller may see."""
     async for service in in_slices(await rows.services(), await begin_request()):
         finder.add_service(service)
     async for node in in_slices(await rows.nodes(), await begin_request()):
@@ -56,7 +57,7 @@ async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows,
 
 
 async def _search_instances(finder: Finder, store: Store, caller: Caller) -> None:
-    """Looks at the IDs, addresses and metadata of the instances."""
+    """Searches the IDs, addresses and metadata of the instances."""
     query = finder.query
     async for key in in_slices(store.services.keys(), await begin_request()):
         service, node = store.services.get(key), store.nodes.get(key[0])
@@ -71,7 +72,7 @@ async def _search_instances(finder: Finder, store: Store, caller: Caller) -> Non
 
 
 async def _search_queries(finder: Finder, store: Store, caller: Caller) -> None:
-    """Looks at the names and services of the prepared queries. Leaves out those without a name, because their ID is a secret."""
+    """Searches the names and services of the prepared queries. Skips unnamed queries, because their ID is a secret."""
     async for query in in_slices(store.queries.values(), await begin_request()):
         name, service = query.name.lower(), query.service.service
         is_match = name and (finder.query in name or finder.query in service.lower())
@@ -80,12 +81,12 @@ async def _search_queries(finder: Finder, store: Store, caller: Caller) -> None:
 
 
 def has_too_many_keys(store: Store) -> bool:
-    """Whether ``search`` looks within only some of the names of the keys."""
+    """Whether there are too many keys for ``search`` to cover all of them with a substring search."""
     return len(store.keys) > MAX_KEYS
 
 
 def _keys(store: Store, query: str) -> Iterator[bytes]:
-    """The keys to look at: first those that begin with the text as it was written or in lower case, then the others."""
+    """Yields the keys to search: first those that start with the text, as written or in lowercase, then the others."""
     prefixes = tuple({query.encode(), query.lower().encode()})
     for first in prefixes:
         beginning = (record.key for part in store.keys.below(first).parts(first, end_of_prefix(first)) for record in part)

@@ -1,4 +1,7 @@
-"""ConsoleService: what is wrong, since when, and what changed. Converts between proto and domain types."""
+"""Implements ConsoleService, which gives the web console its overview, health lists, recent changes, locks and search.
+
+Every read can be a blocking query, and returns only what the caller's token may see.
+"""
 
 from __future__ import annotations
 
@@ -71,13 +74,13 @@ from rostra.v1.console_pb2_grpc import ConsoleServiceStub
 HEALTH: Final = (NODES, SERVICES, SERVICES_WITH_INSTANCES, ANY_CHECKS)
 """One of these topics changes whenever the health of a service or node does."""
 CHANGES: Final = (*HEALTH, keys_topic(b""))
-"""One of these topics changes whenever there is something new to show. Their index, unlike that of the latest changes, is the same on all
-servers."""
+"""One of these topics changes whenever there is something new to show. Their index is the same on all servers, unlike that of the list of
+recent changes."""
 KEYS_DELAY_MS: Final = 2000
 """Key writes wake the overview only after this time. Otherwise each open console would scan all nodes four times a second."""
 LATEST_CHANGES: Final = 5
 MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
-"""Most bytes of rows in a response. It then has fewer rows than were asked for."""
+"""Maximum size of the rows in a response. A response that reaches it has fewer rows than requested."""
 MAX_TAGS: Final = 100
 
 
@@ -93,7 +96,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         self.unrun = UnrunChecks(lambda: self._state.store, limits, heartbeats.survey)
 
     def sweep(self, now: float) -> None:
-        """Frees what nobody has asked for in the last minutes."""
+        """Frees the cached rows that have not been requested recently."""
         self._kept.sweep(now)
 
     @in_any_datacenter(ConsoleServiceStub)
@@ -108,7 +111,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         state = self._state
         overview = problems.overview(lambda node: [fold(service.name) for service in rows.services_on(fold(node))])
         gone = gone_services(state.changes, {row.key for row in services}, caller, now_ms())
-        # A part of the changes ends with a whole log entry, so one with exactly five may have fewer.
+        # A page of changes never splits a log entry, so a limit of exactly five could return fewer than five.
         latest = console_pb2.ListChangesRequest(limit=4 * LATEST_CHANGES, before_index=state.applied_index + 1)
         return console_pb2.GetOverviewResponse(
             meta=meta,
@@ -257,7 +260,10 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         return changes.answer()
 
     async def _gateways(self, request: console_pb2.ListInstancesRequest) -> common_pb2.GatewayPresence.ValueType:
-        """Whether a gateway replica is connected. A runner removes no agentless instance while that is unknown."""
+        """Returns whether a gateway replica is connected, querying the leader if necessary.
+
+        While that is unknown, the agents that run checks for virtual nodes remove no agentless instance.
+        """
         gateways = (await self._heartbeats.survey()).gateways
         if gateways == GATEWAY_PRESENCE_UNKNOWN and not self._leader.is_here:
             with suppress(RostraError):  # with the caller's token, as in CountUnrunChecks
@@ -268,7 +274,8 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         return gateways
 
     async def _wait_for_health(self, request: console_pb2.GetOverviewRequest) -> common_pb2.ReadOptions:
-        """Waits for a change of health during the first ``KEYS_DELAY_MS`` of a blocking query. Returns the options for the rest."""
+        """During the first ``KEYS_DELAY_MS`` of a blocking query, waits only for a health change. Returns the options for the remaining
+        wait."""
         options = copy(request.read)
         if 0 < options.wait_index <= self._state.applied_index:
             wait_ms = round(wait_s(options) * 1000)
@@ -280,9 +287,11 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     async def _read(
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Sequence[Topic]
     ) -> tuple[common_pb2.ReadMeta, Caller]:
-        """Waits until the state is fresh enough and, for a blocking query, until one of the topics has changed. Returns the freshness of
-        the response, and who the request acts for. What is read afterwards may be newer, so the next blocking query may return once too
-        often."""
+        """Waits until the state is fresh enough and, for a blocking query, until one of the topics has changed.
+
+        Returns the response's metadata and the caller. Data read afterwards may be newer than that index, so the next blocking query may
+        return once without a change.
+        """
         if options.filter:
             raise BadRequest("the lists of the console have no filter expressions: use the window", field="filter")
         meta = await self._reads.wait_for_change(
@@ -302,7 +311,7 @@ async def _select(selection: Selection[R], rows: Iterable[R]) -> Selected[R]:
 
 
 async def _messages(selected: Selected[R], convert: Callable[[R], Any]) -> tuple[list[Any], Selected[R]]:
-    """The selected rows as messages, as many as fit into a response."""
+    """Converts as many of the selected rows as fit into a response. Returns the messages, and the selection cut to match."""
     messages: list[Any] = []
     size = 0
     async for row in in_slices(selected.rows, await begin_request()):
@@ -314,5 +323,5 @@ async def _messages(selected: Selected[R], convert: Callable[[R], Any]) -> tuple
 
 
 def now_ms() -> int:
-    """The time of this server, from which "ago" is counted."""
+    """Returns this server's time, against which the console computes ages such as "5 minutes ago"."""
     return time.time_ns() // 1_000_000

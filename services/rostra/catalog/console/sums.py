@@ -1,5 +1,7 @@
-"""When the checks of all services and nodes last changed, and which instances are not passing. For a first list, all of it is read in one
-go: to ask for each service takes three times as long."""
+"""Computes in one pass when the checks of each service and node last changed, and which instances are not passing.
+
+The web console's first list of services uses this summary, because querying each service separately takes three times as long.
+"""
 
 from __future__ import annotations
 
@@ -12,26 +14,27 @@ from rostra.catalog.store.tables import Key
 from rostra.common.loop.time_slices import CHECK_EVERY, TimeSlice
 
 AT_ONCE: Final = 256
-"""Records between two looks at the clock."""
+"""Number of records that are read between two checks of the time slice."""
 
 
 class Sums:
-    """``as_of`` is the applied index before anything was read: the sums are right for what has not changed since.
-
-    ``service_ns`` and ``node_ns``: when one of its own checks last changed its state; 0 without checks. ``unwell``: the instances that are
-    not passing, by service. All names are folded."""
+    """The summary of all checks. All names in it are lowercase."""
 
     __slots__ = ("as_of", "node_ns", "service_ns", "unwell")
 
     def __init__(self, state: CatalogState) -> None:
         self.as_of = state.applied_index
+        """The applied index before anything was read. The summary is valid for records that have not changed since."""
         self.service_ns: dict[str, int] = defaultdict(int)
+        """When one of each service's own checks last changed its state, or 0 if it has none."""
         self.node_ns: dict[str, int] = dict.fromkeys(state.store.nodes.keys(), 0)
+        """The same for each node."""
         self.unwell: dict[str, set[Key]] = defaultdict(set)
+        """The instances that are not passing, by service."""
 
     @classmethod
     async def of(cls, state: CatalogState, time_slice: TimeSlice) -> Sums:
-        """The sums of the present state."""
+        """Returns the summary of the current state."""
         sums = cls(state)
         await sums._read_checks(state.store, time_slice)
         await sums._read_faults(state.store, time_slice)

@@ -1,4 +1,8 @@
-"""Counts the checks that nobody runs. Without runners, only virtual nodes count: on other nodes, a program may write the results."""
+"""Counts the checks in the catalog that no agent executes, for the status report and a metric.
+
+Checks on nodes without an agent are executed by runners: agents that run checks for other nodes. If the datacenter has no runners, only
+checks on virtual nodes (those of agentless applications) count, because on other nodes an external tool may write the results.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,11 @@ _UNRUN: Final = Gauge(
 
 
 class UnrunChecks:
-    """Remembers that there were runners after the last one has left, until this process exits or consul-esm replaces them."""
+    """Counts the checks that are not executed, and adds the status of agentless services to the response.
+
+    After the last runner has left, the datacenter still counts as using runners until this process exits or consul-esm replaces them.
+    ``survey`` returns the leader's information about the connected replicas.
+    """
 
     def __init__(
         self, store: Callable[[], Store], limits: AgentlessSettings, survey: Callable[[], Awaitable[TrackReplicasResponse]]
@@ -43,10 +51,10 @@ class UnrunChecks:
         self._store = store
         self._uses_runners = False
         self._scanned: tuple[object, CountUnrunChecksResponse] = None, CountUnrunChecksResponse()
-        """The last scan and what it depends on, so that an idle server does not repeat it."""
+        """The inputs and the result of the last scan, so that an idle server does not repeat it."""
 
     async def count(self, caller: Caller, *, with_replicas: bool = False) -> CountUnrunChecksResponse:
-        """Counts those that the caller may see, and names the first."""
+        """Counts the unexecuted checks that the caller may see, and names the first of them."""
         store, response = self._store(), CountUnrunChecksResponse()
         if any(map(is_runner, store.instances(RUNNER_SERVICE))):
             self._uses_runners = True
@@ -92,7 +100,7 @@ class UnrunChecks:
         return response
 
     async def measure(self, is_ready: Callable[[], bool]) -> None:
-        """Keeps the metric up to date. Runs until it is cancelled."""
+        """Keeps the metrics up to date until cancelled."""
         while True:
             response = await self.count(unrestricted()) if is_ready() else None
             _UNRUN.set(math.nan if response is None else response.count)

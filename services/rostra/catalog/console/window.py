@@ -1,6 +1,6 @@
-"""Selects the rows of a list that are on the screen: matches the filter, sorts, and continues where the last part ended.
+"""Filters, sorts and paginates the rows of a list in the web console.
 
-"Where the last part ended" is a place in the order, not a row. So the next part is right even if that row has changed or is gone.
+A page's cursor is a sort key, not a reference to a row. The next page is therefore correct even if the last row has changed or is gone.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ DEFAULT_ROWS: Final = 200
 MAX_ROWS: Final = 1000
 
 Place: TypeAlias = tuple[int, int, str]
-"""The place of a row in an order. The last part is the key of the row, so no two rows have the same place."""
+"""A row's position in a sort order. The last element is the row's key, so no two rows have the same sort key."""
 R = TypeVar("R", bound=Row)
 
 _PLACE: Final = re.compile(r"([0-3])\.([0-9]{1,19})\.(.*)", re.DOTALL)
 _FIRST: Final = {CRITICAL: 0, WARNING: 1, MAINTENANCE: 2, PASSING: 3}
-"""In a list, maintenance comes after what nobody knows of yet."""
+"""Maintenance sorts after the failures, because an operator already knows about it."""
 _ORDERS: Final[Mapping[str, Callable[[Row], Place]]] = {
     "worst": lambda row: (_FIRST[row.state], -row.since_ms, row.key),
     "name": lambda row: (0, 0, row.key),
@@ -36,7 +36,7 @@ _ORDERS: Final[Mapping[str, Callable[[Row], Place]]] = {
 
 
 class Window(Struct, frozen=True):
-    """Which rows to return, and in which order (``rostra.v1.Window``). ``state`` None: any."""
+    """Which rows to return, and in which order (``rostra.v1.Window``). A ``state`` of None matches any state."""
 
     query: str = ""
     state: State | None = None
@@ -47,7 +47,7 @@ class Window(Struct, frozen=True):
 
 
 class Selected(Struct, Generic[R], frozen=True):
-    """A part of a list, and what the whole list has. ``more``: other rows follow."""
+    """One page of a list, with counts for the whole list. ``more`` says whether other rows follow."""
 
     places: list[tuple[Place, R]]
     more: bool
@@ -61,16 +61,16 @@ class Selected(Struct, Generic[R], frozen=True):
 
     @property
     def next(self) -> str:
-        """Where this part ends, for the next request; empty: it is the last one."""
+        """The cursor for the next page, or empty if this is the last one."""
         return _place_text(self.places[-1][0]) if self.more else ""
 
     def first(self, count: int) -> Selected[R]:
-        """Only the first rows."""
+        """Returns this page, cut to its first ``count`` rows."""
         return self if count >= len(self.places) else replace(self, places=self.places[:count], more=True)
 
 
 class Selection(Generic[R]):
-    """Takes rows one by one. Raises ``BadRequest`` for an invalid window."""
+    """Builds one page from rows that are added one by one. Raises ``BadRequest`` for an invalid window."""
 
     def __init__(self, window: Window) -> None:
         if window.sort and window.sort not in _ORDERS:
@@ -82,12 +82,12 @@ class Selection(Generic[R]):
         self._conditions = Conditions.of([window.tag] if window.tag else ())
         self._found: list[tuple[Place, R]] = []
         self._last: Place | None = None
-        """No later row can be among those that are returned."""
+        """The cutoff: a row that sorts after this key cannot be on the page."""
         self._matching = 0
         self._counts: Counter[State] = Counter()
 
     def add(self, row: R) -> None:
-        """Counts the row, and keeps it if it may be among those that are returned."""
+        """Counts the row, and keeps it if it may be on the page."""
         self._counts[row.state] += 1
         if (
             (self._state is not None and row.state is not self._state)
@@ -103,7 +103,7 @@ class Selection(Generic[R]):
                 self._keep(self._limit + 1)
 
     def result(self) -> Selected[R]:
-        """What was selected from the rows so far."""
+        """Returns the page for the rows added so far."""
         self._keep(self._limit + 1)
         more = len(self._found) > self._limit
         return Selected(self._found[: self._limit], more, self._counts.total(), self._matching, self._counts)
@@ -116,7 +116,7 @@ class Selection(Generic[R]):
 
 
 def row_limit(asked: int) -> int:
-    """The number of rows to return. Raises ``BadRequest``."""
+    """Returns the page size for a requested limit, where 0 means the default. Raises ``BadRequest`` if it is too high."""
     if asked > MAX_ROWS:
         raise BadRequest(f"{asked} rows were requested; the maximum is {MAX_ROWS}", field="limit")
     return asked or DEFAULT_ROWS

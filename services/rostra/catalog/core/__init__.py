@@ -1,16 +1,19 @@
-"""The state machine of the catalog. Pure.
+"""The catalog's state machine. Pure.
 
-``state``             applies commands. Read its first lines before you change it
+``state``             applies commands. Read its determinism rule before you change anything here
 ``registrations``     nodes, services and checks
-``session_commands``  how sessions begin and end
+``session_commands``  creates and invalidates sessions
 ``key_commands``      writes, locks and removes keys
 ``query_commands``    prepared queries
 ``access_commands``   policies, roles, tokens, auth methods and binding rules
 ``link_commands``     links to other clusters
-``transactions``      several operations that take effect together
-``restore``           the parts of a backup; ``restore_trust`` has what a cluster that admits its nodes keeps
+``transactions``      several operations that take effect atomically
+``restore``           applies the parts of a backup
+``restore_trust``     keeps a secure cluster's members and administrators during a restore
 ``restore_virtual``   keeps the current instances of virtual nodes during a restore
-``results``           outcomes of the last request IDs, so that a repeated request is applied once; ``request_ids`` says who may find them
-``snapshot``          the whole state as bytes, and back; ``frames`` has the records as length-prefixed messages
-``assignments``       the runner of each check of an external node
+``results``           the outcomes of recent requests, so that a repeated request is applied only once
+``request_ids``       limits what a caller can obtain by reusing a request ID
+``snapshot``          serializes and deserializes the whole state
+``frames``            encodes records as length-prefixed messages
+``assignments``       finds the agent that runs each check of an external node
 """

@@ -1,7 +1,10 @@
-"""Changes the records of access control. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+"""Applies the commands that change ACL records, node admissions and the cluster secrets.
 
-Only what depends on the state is checked here: names and secrets are unique, links lead to records, and some fields never change. The texts
-are those of Consul 1.8.7. Whether the caller may write at all is decided before the log.
+This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
+
+Only conditions that depend on the state are checked here: names and secrets are unique, links refer to existing policies and roles, and
+some fields are immutable. The error texts are those of Consul 1.8.7. The caller's permissions are checked before the command enters the
+log.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unkn
 R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap, Secrets)
 
 MAX_EXPIRED: Final = 1024
-"""Most tokens that one command removes. It takes a few milliseconds."""
+"""Maximum number of expired tokens that one command removes. That takes a few milliseconds."""
 
 MANAGEMENT_RULES: Final = """\
 acl = "write"
@@ -94,8 +97,8 @@ def set_access(store: Store, moment: Moment, command: SetAccess) -> None:
 
 
 def _set_copy(store: Store, moment: Moment, copy: Copied, key: str) -> None:
-    """Stores a copy of a record of the primary datacenter, where it was checked. A record with the same name or secret that was made here
-    gives way."""
+    """Stores a record replicated from the primary datacenter, which has validated it. A local record with the same name or secret is
+    deleted."""
     table = store.access.by_kind[kind_of(copy)]
     rival = table.rival(key, copy)
     if rival is not None and not rival.origin:
@@ -105,7 +108,7 @@ def _set_copy(store: Store, moment: Moment, copy: Copied, key: str) -> None:
 
 
 def remove_access(store: Store, kind: AccessKind, record_id: str) -> None:
-    """Removes a record. An unknown one is ignored. Links to it stay, but lead nowhere."""
+    """Removes a record, if it exists. Links to it remain, but have no effect."""
     access, key = store.access, record_id.lower()
     if kind is AccessKind.POLICY and key == MANAGEMENT_POLICY:
         raise BadRequest("Delete operation not permitted on the builtin global-management policy", field="ID")
@@ -122,7 +125,7 @@ def remove_access(store: Store, kind: AccessKind, record_id: str) -> None:
 
 
 def begin_access(store: Store, moment: Moment, command: BeginAccess) -> None:
-    """Creates the built-in records, and a management token if the command may."""
+    """Bootstraps ACLs: creates the built-in records, and the command's management token if that is permitted."""
     access, token = store.access, command.token
     bootstrap = access.bootstraps.get(ONLY)
     if token is not None and not command.configured:
@@ -136,7 +139,7 @@ def begin_access(store: Store, moment: Moment, command: BeginAccess) -> None:
 
 
 def check_bootstrap(store: Store, reset_index: int) -> None:
-    """Raises an error if the bootstrap is used up, and ``reset_index`` does not permit another one."""
+    """Raises an error if ACLs have already been bootstrapped, unless ``reset_index`` permits another bootstrap."""
     bootstrap = store.access.bootstraps.get(ONLY)
     if bootstrap is None or reset_index == bootstrap.modify_index:
         return
@@ -147,8 +150,8 @@ def check_bootstrap(store: Store, reset_index: int) -> None:
 
 
 def create_built_in(store: Store, moment: Moment) -> None:
-    """Creates the management policy and the anonymous token if they are missing. They come before all other records, so their names are
-    free."""
+    """Creates the management policy and the anonymous token if they are missing. They precede all other records, so their names cannot be
+    taken."""
     access = store.access
     if MANAGEMENT_POLICY not in access.policies:
         policy = Policy(MANAGEMENT_POLICY, "global-management", "Grants every right", MANAGEMENT_RULES)
@@ -159,13 +162,13 @@ def create_built_in(store: Store, moment: Moment) -> None:
 
 
 def expire_tokens(store: Store, moment: Moment) -> None:
-    """Removes the tokens that have expired, at most ``MAX_EXPIRED``. Only leaders before version 0.4 propose it."""
+    """Removes the tokens that have expired, at most ``MAX_EXPIRED``. Only leaders before version 0.4 propose this."""
     for key in store.access.tokens.expired(moment.time_ns, MAX_EXPIRED):
         store.access.tokens.set(key, None)
 
 
 def admit_node(store: Store, moment: Moment, command: AdmitNode) -> None:
-    """Stores the token of a node and counts the use of the invitation, both or neither."""
+    """Admits a node to a secure cluster: atomically stores its token and counts the use of its invitation."""
     create_built_in(store, moment)
     tokens, key, date_ns = store.access.tokens, access_key(command.token), command.date_ns or moment.time_ns
     old = tokens.get(key)
@@ -186,7 +189,7 @@ def admit_node(store: Store, moment: Moment, command: AdmitNode) -> None:
 
 
 def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
-    """Records the report of a node that has not been removed meanwhile."""
+    """Records an admitted node's periodic report in its token. Raises ``UnknownToken`` if the node has been removed in the meantime."""
     token = store.access.tokens.get(command.accessor_id)
     if token is None or token.create_index != command.create_index:
         raise UnknownToken()
@@ -195,8 +198,11 @@ def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
 
 
 def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
-    """The first secrets may have any epoch, because they can come from a backup. Ancestors are never lost: a restore adds them
-    without a new epoch, so the command may not know them."""
+    """Stores the cluster secrets (``command.heritage``: the CA and the gossip keys), whose epoch must be one above the current one.
+
+    The first secrets may have any epoch, because they can come from a backup. The stored ancestors (clusters whose backups were restored
+    here) are always preserved: a restore adds them without a new epoch, so the command may lack them.
+    """
     old = store.access.secrets.get(ONLY)
     if old is not None and command.heritage.epoch != old.cluster_secrets.epoch + 1:
         raise Conflict("the secrets of the cluster have just been changed")
@@ -212,17 +218,17 @@ def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
 
 
 def with_ancestors(cluster_secrets: ClusterSecrets, clusters: Iterable[str]) -> ClusterSecrets:
-    """The secrets with further ancestors."""
+    """Returns the secrets with these clusters added to their ancestors."""
     return replace(cluster_secrets, ancestors=tuple(dict.fromkeys(filter(None, (*cluster_secrets.ancestors, *clusters)))))
 
 
 def _at(moment: Moment, record: R, old: R | None) -> R:
-    """The record with its indexes."""
+    """Returns the record with the create and modify indexes of a write at ``moment``."""
     return replace(record, create_index=moment.index if old is None else old.create_index, modify_index=moment.index)
 
 
 def _check_named(record: Policy | Role, old: Policy | Role | None, namesake: Policy | Role | None, create: bool, kind: str) -> None:
-    """Checks that a new record is new, that a changed one exists, and that no other has its name."""
+    """Checks that a record to create does not exist, that one to update does, and that no other record has its name."""
     if old is None and not create:
         raise NotFound(f"cannot find {kind} {record.id}")
     if old is not None and create:
@@ -233,7 +239,7 @@ def _check_named(record: Policy | Role, old: Policy | Role | None, namesake: Pol
 
 
 def _check_management(policy: Policy, old: Policy | None) -> None:
-    """The built-in policy may only get another name and description."""
+    """Checks that only the name and description of the built-in management policy change."""
     if old is None or access_key(old) != MANAGEMENT_POLICY:
         return
     if policy.rules != old.rules:
@@ -252,7 +258,10 @@ def _check_links(store: Store, record: Role | Token) -> None:
 
 
 def _new_token(store: Store, token: Token) -> Token:
-    """Checks what is unique. No accessor is the secret of another token either, because people confuse the two."""
+    """Validates a new token and returns it.
+
+    Its accessor ID and its secret must each differ from every existing accessor ID and secret, because people confuse the two.
+    """
     tokens = store.access.tokens
     for name, value in (("AccessorID", token.accessor_id), ("SecretID", token.secret_id)):
         if value.lower() in tokens or tokens.find(digest(value)) is not None:
@@ -263,7 +272,7 @@ def _new_token(store: Store, token: Token) -> Token:
 
 
 def _changed_token(token: Token, old: Token | None) -> Token:
-    """The new record of a token. What never changes is taken from the old one, and must be the same if it is given."""
+    """Returns the updated token. Immutable fields are copied from the old one, and must match it if they are given."""
     if old is None:
         raise NotFound(f'Cannot find token "{token.accessor_id}"')
     if token.secret_id not in ("", old.secret_id):

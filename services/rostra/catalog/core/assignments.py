@@ -1,4 +1,7 @@
-"""Who runs a check whose definition is in the catalog, or why no agent does. Pure."""
+"""Determines which runner executes a check that is defined in the catalog, or why none does. Pure.
+
+A runner is an agent that runs checks for nodes without an agent. The console and the status report show the result.
+"""
 
 from __future__ import annotations
 
@@ -19,21 +22,25 @@ MAX_REASON: Final = 300
 
 
 class Assignment(Struct, frozen=True):
-    """Both are empty for the check of an agent, and if the caller may not see the runner."""
+    """A check's runner, or the reason why it is not run. Both are empty for an agent's own check, and if the caller may not see the
+    runner."""
 
     runner: str = ""
     not_run_reason: str = ""
 
 
 class Assignments:
-    """The runners of checks, for one answer."""
+    """Finds the runners of checks. It caches the list of runners, so use it for only one response."""
 
     def __init__(self, store: Store, caller: Caller) -> None:
         self._store = store
         self._caller = caller
 
     def of(self, node: Node, check: Check) -> Assignment:
-        """Agents keep the definitions of their own checks to themselves. So only a runner runs a definition in the catalog."""
+        """Returns the check's assignment.
+
+        Agents do not publish the definitions of their own checks, so only a runner can execute a definition that is in the catalog.
+        """
         definition = check.definition
         if definition is NO_DEFINITION or not any(getattr(definition, kind.field) for kind in CHECK_KINDS):
             return Assignment()
@@ -45,7 +52,8 @@ class Assignments:
         return Assignment(runner if sees_service(self._caller, runner, RUNNER_SERVICE) else "", _refusal(check))
 
     def why_not_run(self, node: Node, check: Check) -> str:
-        """Returns the reason for a check that has a definition, without the cost of finding its runner; empty: it is run."""
+        """Returns why a check with a definition is not run, or an empty string if it is. Cheaper than ``of``, which also finds the
+        runner."""
         return self._obstacle(node, check) or _refusal(check)
 
     def _obstacle(self, node: Node, check: Check) -> str:
@@ -75,6 +83,6 @@ def _refusal(check: Check) -> str:
 
 
 def is_of_program(store: Store, node: Node) -> bool:
-    """Whether a program's session owns the node. They have the same ID."""
+    """Whether an application's session owns the node. Such a session has the same ID as its node."""
     session = store.sessions.get(fold(node.id))
     return session is not None and session.owns_node

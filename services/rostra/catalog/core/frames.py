@@ -1,6 +1,7 @@
-"""The records of a store as frames (``rostra.common.backup.frames``), for snapshots, backups, and the parts of a restore.
+"""Converts a store's records to frames and back, for snapshots, backups and restores.
 
-Records are ordered by type, as in ``record_types.RECORDS``, then by key. So a reader always finds a node before its services and checks.
+A frame is one record as a length-prefixed protobuf message (``rostra.common.backup.frames``). Records are ordered by type, as in
+``record_types.RECORDS``, then by key, so a reader always finds a node before its services and checks.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from rostra.v1 import command_pb2
 
 PIECE_SIZE: Final = 16 * 1024
 FRAMES_PER_PIECE: Final = 64
-"""A piece ends at the first of both limits. It is about a millisecond's work."""
+"""A piece is complete when it reaches either limit. Encoding it takes about a millisecond."""
 
 
 class RecordCapture:
@@ -30,18 +31,18 @@ class RecordCapture:
         self._tables = [(row, row.table(store).capture()) for row in RECORDS]
 
     def records(self) -> Iterator[BackupRecord]:
-        """Every record, in order."""
+        """Yields every record, in order."""
         for row, table in self._tables:
             for key, record in table:
                 yield row.to_record(key, record, self._nodes)
 
     def frames(self) -> Iterator[command_pb2.StateFrame]:
-        """The frame of every record, in order."""
+        """Returns the frame of every record, in order."""
         return map(to_frame, self.records())
 
 
 def pieces(frames: Iterable[bytes]) -> Iterator[bytes]:
-    """Joins encoded records to small pieces."""
+    """Concatenates encoded frames into small pieces."""
     held: list[bytes] = []
     size = 0
     for frame in frames:
@@ -55,7 +56,7 @@ def pieces(frames: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def needs_level_2(frame: command_pb2.StateFrame) -> bool:
-    """Whether a server that understands only level 1 would refuse or ignore a part of the frame."""
+    """Whether a server that supports only command level 1, the oldest format, would reject or ignore part of the frame."""
     kind = frame.WhichOneof("content")
     return frame.node.HasField("coordinate") if kind == "node" else kind not in ("service", "check", "autopilot")
 
@@ -73,7 +74,8 @@ class Record(Struct, frozen=True):
 
 
 def record_of(frame: command_pb2.StateFrame, is_known: Callable[[RecordType[Any, Any], Any], bool]) -> Record:
-    """The record in a frame. Raises ``Conflict`` for a frame without a record, and for a record whose node is not known."""
+    """Decodes the record in a frame. Raises ``Conflict`` if the frame has no record, or if the record depends on one that is unknown, such
+    as its node."""
     content = frame.WhichOneof("content") or ""
     row = RECORD_OF_FRAME.get(content)
     if row is None:

@@ -1,10 +1,13 @@
-"""Writes, locks and removes keys. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+"""Applies the commands that write, lock and remove keys.
 
-The texts are those of Consul 1.8.7. A condition that does not hold is a ``Conflict``: Consul's API answers ``false``. Other refusals are
-``BadRequest``. Both come before the first change.
+This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
 
-- A write that changes nothing keeps the modify index, so it wakes nobody.
-- A plain write keeps the lock index, which Consul resets. So it never decreases while the key exists, and can serve as a fencing token.
+The error texts are those of Consul 1.8.7. A failed condition raises ``Conflict``, for which Consul's API returns ``false``. Other failures
+raise ``BadRequest``. Both are raised before anything changes.
+
+- A write that changes nothing keeps the modify index, so it wakes no blocking query.
+- A plain write keeps the lock index, which Consul resets. It therefore never decreases while the key exists, and can serve as a fencing
+  token.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ from rostra.common.model.rules import UUID_LENGTH
 from rostra.errors import BadRequest, Conflict
 
 SHOWN_BYTES: Final = 1024
-"""The longest key that an error repeats in full. Outcomes are remembered, and a key can have a megabyte."""
+"""The longest key that an error message quotes in full. Errors are cached with request outcomes, and a key can be a megabyte long."""
 
 
 def write_key(store: Store, moment: Moment, operation: KeyOperation) -> KeyValue | None:
@@ -54,7 +57,7 @@ def write_key(store: Store, moment: Moment, operation: KeyOperation) -> KeyValue
 
 
 def shown(key: bytes) -> str:
-    """The key in a text for people."""
+    """Returns the key as text for a message, truncated if it is long."""
     return key.decode(errors="replace") if len(key) <= SHOWN_BYTES else f"{key[:SHOWN_BYTES].decode(errors='replace')}…"
 
 
@@ -92,7 +95,7 @@ def _unlock(store: Store, moment: Moment, operation: KeyOperation, old: KeyValue
 
 
 def _write(store: Store, moment: Moment, operation: KeyOperation, old: KeyValue | None, session: str, lock_index: int) -> KeyValue:
-    """Stores the new value, unless the key has it already."""
+    """Stores the new record, unless nothing but its modify index would change."""
     index = moment.index
     created = index if old is None else old.create_index
     new = KeyValue(operation.key, operation.value, operation.flags, session, lock_index, created, index)

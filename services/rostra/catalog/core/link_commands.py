@@ -1,4 +1,7 @@
-"""Changes the links to other clusters. This is part of the state machine, so the rule at the top of ``state`` holds here too."""
+"""Applies the commands that change links: this cluster's credentials for reading other clusters.
+
+This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ def remove_link(store: Store, name: str) -> None:
 
 
 def keep_links(restored: Store, present: Store, *, is_recovery: bool) -> None:
-    """Keeps the current links during a restore. The backup's links are restored only in a recovery from a lost log."""
+    """Copies the current links into a restored store. The backup's own links are kept only in the recovery of a lost cluster."""
     links = restored.access.links
     if not is_recovery:
         for link in list(links):

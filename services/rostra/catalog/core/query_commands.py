@@ -1,6 +1,7 @@
-"""How prepared queries are stored. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+"""Applies the commands that create, replace and remove prepared queries.
 
-A query that is bound to a session ends with it, in ``session_commands``.
+This is part of the state machine, so it must be deterministic (see ``state``). A query that is bound to a session is removed with that
+session, in ``session_commands``.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ def set_query(store: Store, moment: Moment, command: SetQuery) -> None:
 
 
 def check_set_query(store: Store, command: SetQuery) -> None:
-    """Raises the error with which the command is refused. The name must be free and the session must exist."""
+    """Raises an error if the command is invalid in this state. The query's name must be unused, and its session must exist."""
     query, key = command.query, fold(command.query.id)
     old = store.queries.get(key)
     if command.create and old is not None:

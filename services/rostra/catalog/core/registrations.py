@@ -1,13 +1,14 @@
-"""Applies registrations and deregistrations. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+"""Applies registrations and deregistrations of nodes, services and checks.
 
-The rules and their texts are those of Consul 1.8.7, found by experiment; tests/unit/catalog/test_interop.py repeats the experiments. Three
-rules may surprise:
+This is part of the state machine, so it must be deterministic (see ``state``). ``index`` is the command's log index, and ``moment`` adds
+its time.
 
-- If a registration gives a known node ID a new name, the node starts again without services and checks.
-- A registration without a node ID removes the ID of the node.
+The rules and error texts are those of Consul 1.8.7, found by experiment; tests/unit/catalog/test_interop.py repeats the experiments. Three
+rules may be surprising:
+
+- If a registration gives a known node ID a new name, the node loses its services and checks.
+- A registration without a node ID removes the node's ID.
 - A check keeps the name and tags that its service had when the check was registered.
-
-``index`` is the log index of the command.
 """
 
 from __future__ import annotations
@@ -55,7 +56,8 @@ def _require_session(store: Store, node: str, session_id: str) -> None:
 
 
 def register_node(store: Store, index: int, node: Node) -> None:
-    """Finds the existing node by ID, then by name. Refuses a name that a living node with another ID has."""
+    """Creates or updates a node, matching it by ID first and then by name. Raises ``Conflict`` if a living node with another ID has the
+    name."""
     key = fold(node.name)
     holder = store.nodes.get(key)
     known = store.node_with_id(node.id) if node.id else None
@@ -92,7 +94,7 @@ def _refuse_if_reserved(store: Store, node: Node, holder: Node | None, who: str)
 
 
 def _is_alive(store: Store, node: str) -> bool:
-    """The last status from gossip. Only members have this check, so the name of an external node is never reserved."""
+    """Whether gossip last reported the node as alive. Only members have ``serfHealth``, so an external node's name is never reserved."""
     check = store.checks.get((node, fold(SERF_HEALTH)))
     return check is not None and check.status is not HealthStatus.CRITICAL
 
@@ -138,12 +140,13 @@ def register_check(store: Store, moment: Moment, node: str, name: str, check: Ch
 
 
 def status_since(old: Check | None, new: Check, moment: Moment) -> int:
-    """Since when the check has been in its state, if ``new`` replaces ``old`` at ``moment``."""
+    """Returns the time since which the check has had its status, if ``new`` replaces ``old`` at ``moment``."""
     return old.status_since_ns if old is not None and old.status is new.status else moment.date_ns
 
 
 def deregister(store: Store, removal: Deregistration) -> None:
-    """Removes a service, else a check, else the node. Consul uses this order if a request names several."""
+    """Removes the named service; if there is none, the named check; otherwise the node. Consul uses this order if a request names
+    several."""
     _require_name(removal.node, "Must provide node", "Node")
     node = fold(removal.node)
     if removal.service_id:
@@ -172,7 +175,7 @@ def _remove_checks(store: Store, node: str, checks: Sequence[Check]) -> None:
 
 
 def check_type(definition: CheckDefinition) -> str:
-    """The check's type in Consul's words. Empty if the definition does not say how to run the check."""
+    """Returns Consul's name for the check's type. Empty if the definition does not say how to run the check."""
     if definition.ttl_s:
         return "ttl"
     if not definition.interval_s:

@@ -1,11 +1,12 @@
-"""What a request ID may find, and what is made of it. Pure.
+"""Derives values from client request IDs, so that knowing an ID grants nothing. Pure.
 
-The log has the client's ID as it is, so a server of any version applies a repeated write once. To name an ID is no right, though:
+The log stores the client's ID unchanged, so that a server of any version applies a repeated write only once. These rules keep another
+client from exploiting an ID:
 
-- A repeated write is judged like a new one (``write_service``).
-- It gets a remembered outcome only if it has the same *subject*: it does the same to the same records (``results``).
-- A caller without a token gets a token only under an ID that is made of its credentials too (``claimed_id``).
-- The audit log has a one-way hash (``shown_id``).
+- A repeated write is authorized like a new one (``write_service``).
+- It gets the remembered outcome only if it has the same *subject*, meaning the same operations on the same records (``results``).
+- A token that is issued to a caller without one gets an ID that also depends on the caller's credentials (``claimed_id``).
+- The audit log shows only a one-way hash of the ID (``shown_id``).
 """
 
 from __future__ import annotations
@@ -38,27 +39,29 @@ from rostra.common.model.sessions import CreateSession, DestroySession
 
 SUBJECT_BYTES: Final = 12
 _PLAIN_READS: Final = (KeyVerb.GET, KeyVerb.GET_OR_EMPTY, KeyVerb.GET_TREE, CatalogVerb.GET)
-"""They need no right, and a server may have replaced them (``transaction_reads``)."""
+"""Reads that are not part of a subject: they need no permission, and a server may have rewritten them (``transaction_reads``)."""
 _encode: Final = msgpack.Encoder().encode
 
 
 def subject_of(command: Command) -> bytes:
-    """A digest of what the command does to which records. Snapshots have it, so it must stay the same in later versions."""
+    """Returns a digest of what the command does to which records. Snapshots store it, so later versions must compute the same value."""
     return blake2b(_encode(_subject(command)), digest_size=SUBJECT_BYTES).digest()
 
 
 def claimed_id(request_id: bytes, *credentials: str) -> uuid.UUID:
-    """The accessor ID of the token that a bootstrap or a login makes. Only the same request with the same credentials finds it again."""
+    """Returns the accessor ID for a token created by a bootstrap or login. Only the same request with the same credentials yields it
+    again."""
     return uuid.UUID(bytes=blake2b(_encode((request_id, *credentials)), digest_size=16, person=b"rostra token").digest(), version=4)
 
 
 def shown_id(request_id: bytes) -> str:
-    """The ID for the audit log. It is the same for all attempts of a request, and finds nothing."""
+    """Returns the ID for the audit log. It is the same for all attempts of a request, but cannot be used to fetch the outcome."""
     return blake2b(request_id, digest_size=16, person=b"rostra audit").hexdigest() if request_id else ""
 
 
 def _subject(command: Command) -> tuple[object, ...]:
-    """Leaves out what two servers may fill in differently for one request: secrets, times, and the node of a session."""
+    """Returns the fields that identify the command. Omits those that two servers may fill in differently: secrets, times and a session's
+    node."""
     subject: tuple[object, ...]
     match command:
         case KeyOperation():

@@ -1,22 +1,25 @@
-"""Applies the parts of a restore. They build a second state beside the present one. The last part replaces the present state.
+"""Applies a restore, which arrives through the log as a series of parts. They build a staging store, and the last one replaces the current
+store with it.
 
-This is part of the state machine, so the rule at the top of ``state`` holds here too. The decisions (docs/design/backup.md):
+This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
 
-- Indexes of the backup are not used, because they are of another log or of the past, and indexes never go back. A record that exists here
-  keeps its create index. Its modify index is that of the log entry that restores it.
-- With ``keeps_indexes``, for a file from Consul, a record keeps its indexes unless that would be a step back for a client of this cluster.
-- Consul's file has no lock delays. So the keys that may have one come as frames of their own, and their delay begins with their part.
-- The autopilot configuration is that of the backup. If the backup has none, the present one stays.
-- Gossip decides whether a member is alive, not the backup. So a node's ``serfHealth`` keeps its present status. If this cluster does not
-  have the node (with this ID), ``serfHealth`` is critical until the leader hears of the member.
-- A check that has the same status here keeps the time since when it has it. A check that does not exist here has the time of the backup.
-- Sessions and locks are those of the backup. A session whose check is critical or missing ends at once. A key that somebody holds now, and
-  that the backup does not show as locked by the same session, gets the lock delay of that session. Lock indexes do not go back.
-- The cluster of the backup may have given out higher lock indexes since, also for keys that the backup lacks. With ``raises_lock_indexes``,
-  all later ones are at least the index of the restore.
-- The history of keys is that of the backup. It is complete only from the restore on.
-- A cluster that admits its nodes keeps who belongs to it (``restore_trust``).
-- The current instances of virtual nodes are kept (``restore_virtual``).
+The rules (docs/design/backup.md):
+
+- The backup's indexes are not used, because they belong to another log or to the past, and indexes must never decrease. A record that
+  exists here keeps its create index. Its modify index is that of the log entry that restores it.
+- With ``keeps_indexes``, for a file from Consul, a record keeps its indexes unless a client of this cluster would see them decrease.
+- Consul's file has no lock delays. Each key that may have one gets an extra frame, and its delay starts when that part is applied.
+- The autopilot configuration comes from the backup. If the backup has none, the current one stays.
+- Gossip decides whether a member is alive, not the backup. A node's ``serfHealth`` therefore keeps its current status. If this cluster has
+  no such node with the same ID, ``serfHealth`` is critical until the leader learns of the member.
+- A check whose status is unchanged keeps its current ``status_since_ns``. A check that does not exist here keeps the value from the backup.
+- Sessions and locks come from the backup. A session whose check is critical or missing is invalidated immediately. A key that is locked
+  now, but not by the same session in the backup, gets the current holder's lock delay. Lock indexes never decrease.
+- The backup's cluster may have issued higher lock indexes since, even for keys that are not in the backup. With ``raises_lock_indexes``,
+  all later lock indexes are at least the log index of the restore.
+- The key history comes from the backup. It is complete only from the restore onward.
+- A secure cluster keeps its current members and administrators (``restore_trust``).
+- The current instances of virtual nodes, which have no agent to register them again, are kept (``restore_virtual``).
 """
 
 from __future__ import annotations
@@ -50,9 +53,9 @@ from rostra.errors import Conflict
 from rostra.v1 import command_pb2
 
 PATIENCE_NS: Final = 60 * 10**9
-"""A restore ends without effect if the next part does not arrive within this time."""
+"""A restore is discarded if the next part does not arrive within this time."""
 MAX_ANCESTORS: Final = 256
-"""A cluster forgets the earliest of the clusters that it continues."""
+"""Maximum number of ancestors (clusters whose backups were restored here) to remember. The earliest are dropped."""
 NOT_SEEN: Final = "Restored from a backup: gossip has not seen this node yet"
 
 _FRAMES_AT_ONCE: Final = 1 << 20
@@ -97,8 +100,11 @@ class Staging:
         self.time_ns = moment.time_ns
 
     def finish(self, moment: Moment, present: Store, terms: RestoreTerms | None, *, keeps_virtual: bool = False) -> Store:
-        """The restored state, which takes effect at ``moment``. Records that changed here during the restore get its index as their modify
-        index, so that it does not go back."""
+        """Returns the restored store, which takes effect at ``moment``.
+
+        Records that changed in the current store during the restore get the index of ``moment`` as their modify index, so that it does not
+        decrease.
+        """
         store = self.store
         if keeps_virtual:
             copy_changes(store, present, self.first_index)
@@ -124,7 +130,7 @@ class Staging:
             store.history.begin_anew(moment)
             store.history.note(store.keys.commit(moment.index), store.keys, Stamp(moment.index, moment.date_ns))
         store.commit()
-        if store.keys or present.keys.index_below(b""):  # a server that does not know keys must be able to read the snapshot
+        if store.keys or present.keys.index_below(b""):  # skipped without keys, so that a server that predates them can read the snapshot
             store.keys.deletions.add(moment.index, b"", is_prefix=True)
         return store
 
@@ -159,7 +165,7 @@ class Staging:
             self._here(record, moment, present, keeps_indexes=part.keeps_indexes and not is_agentless).put(self.store)
 
     def _add_keys(self, keys: Sequence[KeyValue], part: RestorePart, index: int, present: Store) -> None:
-        """Adds keys with the indexes of this cluster. They share their bytes with the present ones where these are equal."""
+        """Adds keys with this cluster's indexes. To save memory, they share their bytes with the current keys where these are equal."""
         if not keys:
             return
         require(part.has_coordinates, "a frame out of place")
@@ -178,7 +184,7 @@ class Staging:
         self.store.keys.load_all(restored)
 
     def _delay_locks(self, moment: Moment, present: Store) -> None:
-        """Takes over the present lock delays, and begins those of the locks that end with this restore."""
+        """Carries over the current lock delays, and starts one for each lock that this restore releases."""
         locks = self.store.keys.locks
         staged = {key: locks.delay_end(key) for key in present.keys.locks.between(b"", None)}
         for key, until_ns in present.keys.locks.delays():
@@ -194,7 +200,7 @@ class Staging:
                     locks.set_delay(key, staged_ns)
 
     def _here(self, record: Record, moment: Moment, present: Store, *, keeps_indexes: bool) -> Record:
-        """The record with the indexes, and the member status, of this cluster."""
+        """Returns the record with this cluster's indexes and, for ``serfHealth``, the member's current status."""
         index = moment.index
         old, value = record.row.table(present).get(record.key), record.value
         if isinstance(value, Check):
@@ -208,8 +214,11 @@ class Staging:
         return Record(record.row, record.key, replace(value, create_index=created, modify_index=index))
 
     def _can_keep_indexes(self, saved: Any, value: Any, old: Any, present: Store) -> bool:
-        """Whether each client that knows the record, from Consul or from here, sees a higher index if it has changed. ``value`` is what is
-        stored for ``saved``, and ``old`` is the present record."""
+        """Whether a record can keep the file's indexes: every client that knows it, from Consul or from here, must see a higher index if it
+        has changed.
+
+        ``saved`` is the record in the file, ``value`` is what will be stored for it, and ``old`` is the current record.
+        """
         if not 0 < value.create_index <= value.modify_index < self.first_index:
             return False
         if isinstance(value, Check) and value.status is not saved.status:

@@ -1,8 +1,12 @@
-"""What a restore keeps in a cluster that admits its nodes: members, invitations, and the permissions of those who run it
-(docs/design/admission.md#restore).
+"""Keeps a restore from changing who is trusted in a secure cluster, in which nodes must be admitted (docs/design/admission.md#restore).
 
-This is part of the state machine, so the rule at the top of ``state`` holds here too. It runs at the last part, and reads only the two
-stores and that part. So it sees every admission and removal up to that entry, and a Raft snapshot needs nothing for it.
+The current members, invitations and administrators' permissions survive the restore, and revoked ones do not come back. Members and
+invitations are stored as tokens. A link is a reference from a token or role to a policy or role. In this module, ``store`` and ``saved``
+hold the file's records and are modified in place.
+
+This is part of the state machine, so it must be deterministic (see ``state``). It runs when the last part of the restore is applied, and
+reads only the two stores and that part. It therefore sees every admission and removal up to that entry, and needs no state in a Raft
+snapshot.
 """
 
 from __future__ import annotations
@@ -31,20 +35,22 @@ Kept = TypeVar("Kept", Token, Node, Check)
 Named = TypeVar("Named", Policy, Role)
 
 KEPT_OF_NAME: Final = 90
-"""With a hyphen and an ID, a name stays within 128 characters."""
+"""Characters kept of a name when a hyphen and an ID are appended, so that the result stays within 128 characters."""
 
 
 class Origin(enum.Enum):
-    """Which cluster a file is of."""
+    """The cluster that saved a backup file."""
 
     THIS = enum.auto()
+    """This cluster, or one that it has already been restored from."""
     LOST = enum.auto()
-    """One with the same authority, whose log was lost."""
+    """A cluster with the same CA, whose log was lost."""
     OTHER = enum.auto()
+    """An unrelated cluster."""
 
 
 def origin_of(terms: RestoreTerms, cluster_secrets: ClusterSecrets) -> Origin:
-    """``cluster_secrets`` has the secrets of the cluster that restores."""
+    """Returns the origin of the file that ``terms`` describes. ``cluster_secrets`` are those of the cluster that is restoring it."""
     if terms.cluster and terms.cluster in (terms.own_cluster, *cluster_secrets.ancestors):
         return Origin.THIS
     return Origin.LOST if terms.authority in (cluster_secrets.authority, *cluster_secrets.former_authorities) else Origin.OTHER
@@ -56,13 +62,16 @@ def is_admission(token: Token) -> bool:
 
 
 def is_management(token: Token, roles: Mapping[str, Role] | AccessTable[Role]) -> bool:
-    """Whether the token has the management policy, by itself or by one of ``roles``."""
+    """Whether the token has the management policy, directly or through one of ``roles``."""
     holders: list[Token | Role | None] = [token, *(roles.get(link.id.lower()) for link in token.roles)]
     return any(link.id == MANAGEMENT_POLICY for holder in holders if holder is not None for link in holder.policies)
 
 
 def keep_trust(store: Store, present: Store, moment: Moment, terms: RestoreTerms) -> None:
-    """Changes ``store``, which has the records of the file. The caller ends the sessions of removed nodes. Raises ``Conflict``."""
+    """Merges the current members, tokens and permissions into ``store``, which has the file's records. Raises ``Conflict``.
+
+    The caller must invalidate the sessions of the nodes that this removes.
+    """
     secrets = present.access.secrets.get(ONLY)
     if secrets is None:
         raise Conflict("the leader has not stored the secrets of the cluster yet: try again")
@@ -80,7 +89,7 @@ def keep_trust(store: Store, present: Store, moment: Moment, terms: RestoreTerms
         _sift_grants(store.access, now, moment, revives=terms.revives_tokens)
     _keep_tokens(store.access, now, staying, moment)
     for key, role in revived_roles.items():
-        if key in store.access.roles:  # with its links to deleted policies, which return too
+        if key in store.access.roles:  # including its links to deleted policies, which are restored too
             store.access.roles.set(key, role)
     if (bootstrap := present.access.bootstraps.get(ONLY)) is not None:
         store.access.bootstraps.set(ONLY, bootstrap)
@@ -88,7 +97,7 @@ def keep_trust(store: Store, present: Store, moment: Moment, terms: RestoreTerms
 
 
 def _member_names(*accesses: AccessTables) -> dict[str, str]:
-    """The folded names of all members, by the keys of their tokens. Each costs a hash, so it is found only once."""
+    """Returns the lowercase name of each member, by token key. Finding a name costs a hash, so it is done only once per token."""
     names: dict[str, str] = {}
     for access in accesses:
         names |= {key: fold(name) for key, token in access.tokens.items() if key not in names and (name := member_name(token))}
@@ -96,12 +105,15 @@ def _member_names(*accesses: AccessTables) -> dict[str, str]:
 
 
 def _members(access: AccessTables, names: Mapping[str, str]) -> dict[str, str]:
-    """The secrets of the members, by folded name."""
+    """Returns each member's token secret, by lowercase name."""
     return {names[key]: token.secret_id for key, token in access.tokens.items() if key in names}
 
 
 def _staying_tokens(saved: AccessTables, now: AccessTables, members: Mapping[str, str], origin: Origin, caller: str) -> dict[str, Token]:
-    """The tokens that stay as they are now. Every cluster has an anonymous token, so that of another log is not the same one."""
+    """Returns the current tokens that survive the restore unchanged.
+
+    Every cluster has its own anonymous token, so one from another log does not count as the same token.
+    """
 
     def stays(key: str, token: Token) -> bool:
         if key in members or token.invitation is not None or key == caller.lower() or is_management(token, now.roles):
@@ -116,7 +128,7 @@ def _staying_tokens(saved: AccessTables, now: AccessTables, members: Mapping[str
 def _sift_tokens(
     saved: AccessTables, now: AccessTables, staying: Mapping[str, Token], moment: Moment, origin: Origin, *, revives: bool
 ) -> None:
-    """Removes the tokens of the file that do not come back."""
+    """Removes those of the file's tokens that must not be restored."""
     taken = {token.secret_id for token in staying.values()}
 
     def comes(token: Token) -> bool:
@@ -134,7 +146,7 @@ def _sift_tokens(
 
 
 def _with_revived(saved: AccessTables, now: AccessTables, revived: Revived, moment: Moment) -> tuple[AccessTables, dict[str, Role]]:
-    """The present records as if the named ones had just been written as the file has them. Also returns the roles among these."""
+    """Returns a copy of the current tables in which the records named in ``revived`` are as in the file. Also returns the revived roles."""
     wanted, scratch = copy.copy(now), AccessTables(Journal())
     wanted.policies, wanted.roles = _filled(scratch.policies, now.policies), _filled(scratch.roles, now.roles)
     wanted.auth_methods = _filled(scratch.auth_methods, now.auth_methods)
@@ -157,7 +169,8 @@ def _filled(empty: AccessTable[Any], present: AccessTable[Any]) -> AccessTable[A
 
 
 def _revived_named(saved: AccessTable[Named], now: AccessTable[Named], keys: Iterable[str], moment: Moment) -> dict[str, Named]:
-    """The records of the file with these keys. One that was deleted and made anew gets the new ID, because the present links lead there."""
+    """Returns the file's records with these keys. One that was deleted and recreated gets the new ID, because the current links refer to
+    that."""
     found = {}
     for key in keys:
         if (record := saved.get(key)) is not None:
@@ -167,8 +180,10 @@ def _revived_named(saved: AccessTable[Named], now: AccessTable[Named], keys: Ite
 
 
 def _sift_grants(saved: AccessTables, now: AccessTables, moment: Moment, *, revives: bool) -> None:
-    """In the same cluster, what grants permissions stays as it is now, or deleted. Only a policy returns: it grants nothing without a
-    link."""
+    """For a backup of this cluster, keeps the records that grant permissions as they are now, or deleted.
+
+    Only a deleted policy is restored, because it grants nothing until something links to it.
+    """
     tables: tuple[tuple[AccessTable[Any], AccessTable[Any]], ...] = (
         (saved.roles, now.roles),
         (saved.auth_methods, now.auth_methods),
@@ -185,7 +200,7 @@ def _sift_grants(saved: AccessTables, now: AccessTables, moment: Moment, *, revi
 
 
 def _keep_tokens(saved: AccessTables, now: AccessTables, staying: Mapping[str, Token], moment: Moment) -> None:
-    """Stores the tokens with their present roles and policies, and the built-in policies."""
+    """Stores the surviving tokens with their current roles and policies, and the built-in policies."""
     for key, token in staying.items():
         if _differs(saved.tokens.get(key), kept := _without_dead_links(token, now, moment)):
             saved.tokens.set(key, kept)
@@ -199,7 +214,8 @@ def _keep_tokens(saved: AccessTables, now: AccessTables, staying: Mapping[str, T
 
 
 def _without_dead_links(record: Linking, now: AccessTables, moment: Moment) -> Linking:
-    """A link to a deleted policy or role is still stored. It would grant permissions again if the file brought that record back."""
+    """Returns the record without its links to deleted policies and roles. They would grant permissions again if the file restored their
+    targets."""
     living = replace(record, policies=tuple(link for link in record.policies if link.id.lower() in now.policies))
     if isinstance(living, Token):
         living = replace(living, roles=tuple(link for link in living.roles if link.id.lower() in now.roles))
@@ -210,7 +226,7 @@ def _without_dead_links(record: Linking, now: AccessTables, moment: Moment) -> L
 
 
 def _put_named(table: AccessTable[Named], kept: Mapping[str, Named], moment: Moment) -> None:
-    """Stores records of the present. Another record with one of their names gets its ID appended."""
+    """Stores current policies or roles in the table. Any other record with one of their names gets its ID appended to its name."""
     names = {record.name.lower() for record in kept.values()}
     for key, record in [each for each in table.items() if each[0] not in kept and each[1].name.lower() in names]:
         table.set(key, replace(record, name=f"{record.name[:KEPT_OF_NAME]}-{key}", modify_index=moment.index))
@@ -219,8 +235,10 @@ def _put_named(table: AccessTable[Named], kept: Mapping[str, Named], moment: Mom
 
 
 def _keep_nodes(store: Store, present: Store, members: Mapping[str, str], saved_members: Mapping[str, str]) -> None:
-    """Removes the agents of the file that are no members, or whose name another machine has now. A member keeps its present node and
-    ``serfHealth``; its agent registers the rest again. ``saved_members`` are those of the file."""
+    """Removes the file's agent nodes that are no longer members, or whose name now belongs to another machine.
+
+    A member keeps its current node and ``serfHealth``; its agent registers the rest again. ``saved_members`` are the members in the file.
+    """
     serf = fold(SERF_HEALTH)
     known = {name: node for name, node in present.nodes.items() if name in members}
     taken_ids = {fold(node.id) for node in known.values() if node.id}
@@ -242,5 +260,5 @@ def _keep_nodes(store: Store, present: Store, members: Mapping[str, str], saved_
 
 
 def _differs(staged: Kept | None, kept: Kept) -> bool:
-    """Most records are as in the file. To compare one takes far less time than to store it."""
+    """Whether ``kept`` must replace the staged record. Most are the same as in the file, and comparing is much faster than storing."""
     return staged is None or staged.modify_index < kept.modify_index or replace(staged, modify_index=kept.modify_index) != kept

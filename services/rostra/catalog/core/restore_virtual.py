@@ -1,8 +1,10 @@
-"""Carries the current instances of virtual nodes over a restore, because no agent would register them again. Part of the state machine.
+"""Carries the current instances of virtual nodes over into a restored store. These nodes have no agent that would register them again.
 
-After the parts with the file, further parts each copy one batch of instances. The last part applies what has changed since. A copy keeps
-its indexes, and only instances that predate the restore are copied early. So a staged service with a modify index below the restore's
-first index is a copy, and any other is from the file. Snapshots therefore need no additional state.
+This is part of the state machine, so it must be deterministic (see ``state``). A restore is a series of log entries, called parts. After
+the parts with the file's records, each further part copies one batch of instances. The last part applies whatever has changed since.
+
+A copy keeps its indexes, and the batches copy only instances that predate the restore. A staged service whose modify index is below the
+restore's first index is therefore a copy, and any other comes from the file, so snapshots need no additional state.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from rostra.common.model.catalog import Service
 from rostra.common.model.virtual_nodes import VIRTUAL_END, VIRTUAL_PREFIX, is_virtual
 
 BATCH_INSTANCES: Final = 64
-"""Changing this changes the meaning of log entries."""
+"""Number of instances per batch. Changing it would change the meaning of existing log entries."""
 
 
 def batch_starts(current: Callable[[], Store]) -> Iterator[Key]:
@@ -73,7 +75,7 @@ def _copy(staged: Store, present: Store, key: Key) -> None:
     for check_id, check in checks.items():
         saved = staged.checks.get((node, check_id))
         if saved is not None and saved.service_id and (owner := (node, fold(saved.service_id))) not in present.services:
-            _remove(staged, owner)  # without its check, it would be healthy forever
+            _remove(staged, owner)  # it loses this check, and would then stay healthy forever
         staged.set_check((node, check_id), check)
 
 

@@ -1,5 +1,9 @@
-"""The outcomes of the last request IDs. A repeated request gets the first outcome and is not applied again (docs/architecture.md, "A
-write")."""
+"""Remembers the outcomes of recent writes by request ID, so that a repeated request gets the first outcome and is not applied again
+(docs/architecture.md, "A write").
+
+Each outcome is stored with its *subject*, a digest of what the command does to which records. A different request that reuses the ID
+therefore does not get that outcome.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +20,18 @@ from rostra.common.model.proto_keys import transaction_result_to_proto
 from rostra.errors import FORGOTTEN, BadRequest, RostraError, UnknownOutcome
 
 MAX_RESULTS: Final = 32_768
-"""Outcomes remembered. The catalog cannot apply that many writes within the hold time."""
+"""Number of outcomes that are remembered. The catalog cannot apply that many writes during the time for which a request is retried."""
 MAX_TRANSACTION_BYTES: Final = 1024
-"""Largest encoded result of a transaction that is remembered. A repeated request gets no result if it was larger."""
+"""Maximum encoded size of a remembered transaction result. If the result was larger, a repeated request gets only the index."""
 ENCODED_AT_ONCE: Final = 8
-"""Records of a result that are encoded between two comparisons with that limit."""
+"""Number of a result's records that are encoded between two checks of that limit."""
 
 
 class CommandOutcome(Struct, frozen=True):
-    """The outcome of a command: the log index at which it was first applied, and the error if it was refused. ``transaction`` is the result
-    of a transaction, whether it was refused or not."""
+    """The outcome of a command: the log index at which it was first applied, and the error if it failed.
+
+    ``transaction`` is the result of a transaction, whether or not it was rolled back.
+    """
 
     index: int
     error: RostraError | None = None
@@ -33,20 +39,22 @@ class CommandOutcome(Struct, frozen=True):
 
 
 def reused_id() -> BadRequest:
-    """The error for a request that has the ID of another one."""
+    """Returns the error for a request that reuses the ID of a different request."""
     return BadRequest("request_id is that of another request: choose 16 random bytes for each", field="header.request_id")
 
 
 class Results:
-    """The last ``limit`` outcomes in the order of the log. They are the same on every catalog. Each has the subject of its command
-    (``request_ids``), unless it came in the snapshot of an older version."""
+    """The last ``limit`` outcomes, in log order. They are the same on every server.
+
+    Each has its command's subject (see ``request_ids``), unless it was loaded from the snapshot of an older version.
+    """
 
     def __init__(self, *, limit: int = MAX_RESULTS) -> None:
         self._limit = limit
         self._results: dict[bytes, CommandOutcome] = {}
         self._subjects: dict[bytes, bytes] = {}
         self._order: deque[bytes] = deque()
-        """The request IDs, oldest first. To find the first key of a dictionary takes long after many deletions."""
+        """The request IDs, oldest first. Finding a dict's first key is slow after many deletions."""
 
     def __len__(self) -> int:
         return len(self._results)
@@ -55,22 +63,22 @@ class Results:
         return request_id in self._results
 
     def get(self, request_id: bytes) -> CommandOutcome | None:
-        """The first outcome of that request; None if there is none, or if it is forgotten."""
+        """Returns the first outcome of the request, or None if it is unknown or no longer remembered."""
         return self._results.get(request_id)
 
     def repeats(self, request_id: bytes, command: Command) -> bool:
-        """Whether the request was applied before, as far as can be told."""
+        """Whether this request has been applied before. If its subject is not remembered, a matching ID is enough."""
         return request_id in self._results and self._subjects.get(request_id) in (None, subject_of(command))
 
     def as_told(self, request_id: bytes, subject: bytes, outcome: CommandOutcome) -> CommandOutcome:
-        """What a request with this subject is told, if ``outcome`` is that of its ID."""
+        """Returns ``outcome``, which is stored under ``request_id``, if it has this subject. Otherwise returns an outcome with an error."""
         first = self._subjects.get(request_id)
         if first is None:
             return CommandOutcome(0, UnknownOutcome(f"a write with this request ID was done before, but its outcome {FORGOTTEN}"))
         return outcome if first == subject else CommandOutcome(0, reused_id())
 
     def remember(self, request_id: bytes, outcome: CommandOutcome, subject: bytes = b"") -> None:
-        """Stores the outcome of a request. A request without ID is ignored."""
+        """Stores the outcome of a request. A request without an ID is ignored."""
         if not request_id:
             return
         if outcome.transaction is not None and not _is_small(outcome.transaction):
@@ -88,11 +96,11 @@ class Results:
             self._subjects.pop(oldest, None)
 
     def capture(self) -> dict[bytes, CommandOutcome]:
-        """A copy of all outcomes, oldest first."""
+        """Returns a copy of all outcomes, oldest first."""
         return self._results.copy()
 
     def capture_subjects(self) -> dict[bytes, bytes]:
-        """A copy of the known subjects, by request ID."""
+        """Returns a copy of the known subjects, by request ID."""
         return self._subjects.copy()
 
     def load(self, results: Iterable[tuple[bytes, CommandOutcome]], subjects: Iterable[tuple[bytes, bytes]] = ()) -> None:
@@ -114,7 +122,7 @@ def _is_small(result: TransactionResult) -> bool:
 
 
 def _without_traceback(error: RostraError) -> RostraError:
-    """A copy of the error. The original holds the stack frames that it passes, and with them the command and the request."""
+    """Returns a copy of the error without its traceback, whose stack frames would keep the command and the request in memory."""
     bare = type(error).__new__(type(error), *error.args)
     vars(bare).update(vars(error))
     return bare

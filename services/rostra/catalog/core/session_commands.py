@@ -1,11 +1,13 @@
-"""How sessions begin and end. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+"""Creates and invalidates sessions.
 
-A session ends when it is destroyed, when its node is removed, and when a check that it is bound to is critical or removed. The tables of
-the catalog note which sessions are lost, and ``end_lost_sessions`` runs after each step of a command. The leader watches the time to live,
-and destroys the session.
+This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
 
-A session can own its node: both begin in one group of commands, and the end of the session removes the node. Programs without an agent are
-registered in this way (``registration_servicer``).
+A session is invalidated when it is destroyed, when its node is removed, and when one of its checks becomes critical or is removed. The
+store marks such sessions as lost, and ``end_lost_sessions`` runs after each step of a command. TTLs are not handled here: the leader tracks
+them and destroys expired sessions.
+
+A session can own its node: one group of commands creates both, and invalidating the session removes the node. Applications without an agent
+register in this way (``registration_servicer``).
 """
 
 from __future__ import annotations
@@ -23,11 +25,12 @@ from rostra.common.model.sessions import Session, SessionBehavior
 from rostra.errors import BadRequest, Conflict
 
 MAX_LOCK_DELAY_NS: Final = 60 * 10**9
-"""A longer lock delay counts as this one, as in Consul."""
+"""Longer lock delays are capped at this, as in Consul."""
 
 
 def create_session(store: Store, moment: Moment, session: Session) -> None:
-    """Begins a session. Its node and its checks must exist, and no check may be critical. A node that the session is to own must be new."""
+    """Creates a session. Its node and checks must exist, and no check may be critical. If the session will own its node, the node must be
+    new."""
     key = fold(session.id)
     if session.owns_node:
         _require_new_node(store, moment, session)
@@ -52,8 +55,8 @@ def _require_new_node(store: Store, moment: Moment, session: Session) -> None:
 
 
 def end_session(store: Store, moment: Moment, session_id: str) -> None:
-    """Ends a session with its queries and the node that it owns, and releases or deletes the keys that it holds. An unknown one is
-    ignored."""
+    """Removes a session, its prepared queries and the node that it owns, and releases or deletes its locked keys. Ignores an unknown
+    session."""
     session = store.sessions.get(fold(session_id))
     if session is None:
         return
@@ -68,20 +71,21 @@ def end_session(store: Store, moment: Moment, session_id: str) -> None:
     store.sessions.set(session.id, None)
     if session.owns_node:
         node = store.nodes.get(fold(session.node))
-        # A registration without an ID removed the ID. Another ID means that an agent has taken the name.
+        # An empty ID was removed by a later registration. A different ID means that an agent has taken over the name.
         if node is not None and fold(node.id) in ("", session.id):
             deregister(store, Deregistration(node.name))
 
 
 def delay_lock(locks: KeyLocks, moment: Moment, key: bytes, session: Session) -> None:
-    """Begins the lock delay of a key that the ended session held."""
+    """Starts the lock delay of a key that an invalidated session held."""
     delay_ns = min(session.lock_delay_ns, MAX_LOCK_DELAY_NS)
     if delay_ns > 0:
         locks.set_delay(key, moment.time_ns + delay_ns)
 
 
 def end_lost_sessions(store: Store, moment: Moment) -> None:
-    """Ends the sessions that lost their node or a check. If one of them owned a node, the other sessions of that node are lost too."""
+    """Invalidates the sessions that have lost their node or a check. If one of them owned a node, that node's other sessions are lost
+    too."""
     while lost := store.sessions.take_lost():
         for session_id in lost:
             end_session(store, moment, session_id)

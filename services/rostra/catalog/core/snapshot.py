@@ -1,7 +1,10 @@
-"""A snapshot of the catalog: length-prefixed ``StateFrame`` messages in a fixed order. Equal states give equal bytes.
+"""Saves and loads the catalog's state as a Raft snapshot: length-prefixed ``StateFrame`` messages in a fixed order.
 
-Saving and loading go in steps of about a millisecond, so that they do not block the event loop: ``Saver`` captures the tables once and
-then yields small pieces; ``Loader`` decodes a limited number of frames in each step.
+Equal states give equal bytes. Besides the records, a snapshot has the indexes of topics and deleted keys (which blocking queries need), the
+outcomes of recent requests, and any restore that is in progress.
+
+Both directions work in steps of about a millisecond, so that they do not block the event loop. ``Saver`` captures the tables once and then
+yields small pieces; ``Loader`` decodes a limited number of frames per step.
 """
 
 from __future__ import annotations
@@ -34,10 +37,10 @@ FRAMES_PER_STEP: Final = 64
 _STATE: Final = ("preamble", *RECORD_OF_FRAME, "secrets", "lock_delay", "key_deletion", "topic_index", "autopilot", "result")
 _OF_RESTORE: Final = (*CONTENT, "lock_delay")
 _ORDER: Final = (*_STATE, "staged", *_OF_RESTORE, "trailer")
-"""The frames after ``staged`` belong to an unfinished restore."""
+"""The order of the frame kinds. The frames after ``staged`` belong to an unfinished restore."""
 _STAGED: Final = _ORDER.index("staged")
 _UNREAD: Final = Topic(TopicKind.NODES, "forgotten")
-"""A topic that older servers load, but neither read nor save."""
+"""A dummy topic whose frames carry newer data. Older servers load it, but neither read nor save it."""
 
 
 class Saver:
@@ -70,12 +73,12 @@ class Saver:
         self._staged_delays = state.staging.store.keys.locks.delays() if state.staging is not None else ()
 
     def pieces(self) -> Iterator[bytes]:
-        """The bytes of the snapshot, in small pieces."""
+        """Yields the bytes of the snapshot in small pieces."""
         return pieces(self._encoded())
 
     def _encoded(self) -> Iterator[bytes]:
         count = 0
-        for count, frame in enumerate(self._frames(), 1):  # noqa: B007 (the last is the sum)
+        for count, frame in enumerate(self._frames(), 1):  # noqa: B007 (the last value is the total)
             yield encode_frame(frame)
         yield encode_frame(command_pb2.StateFrame(trailer=command_pb2.StateTrailer(frames=count)))
 
@@ -107,7 +110,7 @@ class Saver:
             frame.topic_index.forgotten.CopyFrom(removals)
             yield frame
         for topic in self._topics:
-            if topic in self._live:  # else it did not change since a restore, and the base is its index
+            if topic in self._live:  # otherwise it is unchanged since a restore, and has the base index
                 yield _topic_frame(topic, self._live[topic])
         for topic, index in self._gone.items():
             yield _topic_frame(topic, index)
@@ -131,7 +134,10 @@ def _delay_frames(delays: Iterable[tuple[bytes, int]]) -> Iterator[command_pb2.S
 
 
 def _removals(base: int, entries: Iterable[Deletion]) -> Iterator[command_pb2.ForgottenRemovals]:
-    """Encodes a ``Forgotten``. Older servers refuse a new kind of frame, so each part goes into a frame that tells them nothing new."""
+    """Encodes a ``Forgotten``, the summary of deletions that are too old to be tracked individually.
+
+    Older servers reject unknown kinds of frame, so the caller attaches each message to a frame that has no effect on them.
+    """
     if base:
         yield command_pb2.ForgottenRemovals(base=base)
     for entry in entries:
@@ -158,8 +164,10 @@ def _capture_staging(staging: Staging | None) -> tuple[command_pb2.StagedRestore
 
 
 def empty_state(index: int, term: int, time_ns: int) -> CatalogState:
-    """The state before the first entry of a log that begins after ``index``, because it takes the place of another log. Everything counts
-    as changed at ``index``, so that no client sees an index fall."""
+    """Returns the initial state for a log that starts after ``index``, because it replaces another log.
+
+    Everything counts as changed at ``index``, so that no client sees an index decrease.
+    """
     state = CatalogState()
     if index:
         state.applied_index, state.applied_term, state.time_ns = index, term, time_ns
@@ -169,10 +177,12 @@ def empty_state(index: int, term: int, time_ns: int) -> CatalogState:
 
 
 class Loader:
-    """Rebuilds a state from the bytes of a snapshot. Raises ``Conflict`` if the snapshot is corrupt, incomplete or of another version.
+    """Rebuilds a state from the bytes of a snapshot. Raises ``Conflict`` if the snapshot is corrupt, incomplete or of another format
+    version.
 
-    ``former``: the store that the new state will replace. Keys that have not changed are shared with it, so that their values are not in
-    memory twice."""
+    ``former`` is the store that the new state will replace. Unchanged keys are shared with it, so that their values are not in memory
+    twice.
+    """
 
     def __init__(self, former: Store | None = None) -> None:
         self._former = Store() if former is None else former
@@ -193,27 +203,28 @@ class Loader:
         self._reader.feed(data)
 
     def step(self) -> bool:
-        """Loads at most ``FRAMES_PER_STEP`` frames of the bytes so far. Returns whether there may be more."""
+        """Loads at most ``FRAMES_PER_STEP`` frames of the bytes fed so far. Returns whether there may be more."""
         frames = self._reader.take(FRAMES_PER_STEP)
         with self._store.loading():
             for data in frames:
                 self._load(data)
-        self._store.commit()  # another store, if the frames of an unfinished restore have begun
+        self._store.commit()  # self._store has changed if this step reached an unfinished restore
         return len(frames) == FRAMES_PER_STEP
 
     @property
     def is_untouched(self) -> bool:
-        """Whether there were no bytes."""
+        """Whether no bytes have been fed."""
         return not self._frames and self._reader.is_empty
 
     def finish(self) -> CatalogState:
-        """The state. Call it after all bytes are loaded."""
+        """Returns the state. Call it after all bytes have been loaded."""
         if not self._complete or not self._reader.is_empty:
             raise Conflict("the catalog's snapshot is cut off" if not self._complete else "the catalog's snapshot has bytes after its end")
         topics = self._state.topics
         topics.load(self._floor, self._notes)
         topics.forgotten = self._forgotten_topics
-        # This index is not in snapshots, which stay the same as those of older servers. A removal also changes the list of services.
+        # The index of SERVICES_WITH_INSTANCES is derived, so that snapshots stay equal to those of older servers. Removing an instance also
+        # changes SERVICES.
         changed = max([topics.of(SERVICES), *(service.modify_index for service in self._state.store.services.values())])
         if changed > topics.forgotten.base:
             topics.changed(changed, (SERVICES_WITH_INSTANCES,))
@@ -291,12 +302,12 @@ class Loader:
 
 
 def _place(kind: str, after: int) -> int:
-    """The next place of this kind of frame in ``_ORDER``, from ``after`` on; -1 if there is none."""
+    """Returns the first position of this kind of frame in ``_ORDER`` at or after ``after``, or -1 if there is none."""
     return next((place for place in range(after, len(_ORDER)) if _ORDER[place] == kind and not _skips(kind, after, place)), -1)
 
 
 def _skips(kind: str, after: int, place: int) -> bool:
-    """Whether the place is after ``staged`` although no ``staged`` frame was read."""
+    """Whether moving to this position would enter the restore section although no ``staged`` frame has been read."""
     return kind in _OF_RESTORE and after < _STAGED < place
 
 

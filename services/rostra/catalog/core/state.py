@@ -1,22 +1,22 @@
-"""The catalog as a state machine. It applies the commands of the log in their order.
+"""The catalog's state machine, which applies the commands of the log in order.
 
-The rule for every change to this file: **what is in the log is applied the same way by every version that can read it.** During an
-upgrade, servers of two versions apply the same entries. If one of them applied an entry differently, their catalogs would differ from
-then on, and nothing would report it. Therefore:
+The determinism rule for every change to this file: **every version that can read a log entry must apply it in the same way.** During an
+upgrade, servers of two versions apply the same entries. If one applied an entry differently, their catalogs would diverge, and nothing
+would report it. Therefore:
 
-- A new type of command needs a level, and so does a new field of a command or record. Until every server understands that level, such
-  a command is refused (``rostra.common.model.commands``, docs/design/versions.md).
-- A changed rule for existing commands belongs before the log, as in ``duplicate_ids``, not into apply.
-- The text of a refusal is part of the state, because outcomes are remembered and go into snapshots. This includes the refusals of
+- A new type of command needs a new level (command format version), and so does a new field of a command or record. Such a command is
+  refused until every server supports that level (``rostra.common.model.commands``, docs/design/versions.md).
+- A changed rule for existing commands must be enforced before they enter the log, as in ``duplicate_ids``, and not when they are applied.
+- Error texts are part of the state, because outcomes are remembered and saved in snapshots. This includes the errors of
   ``command_from_proto``.
 
-Few fields are exceptions. ``Check.status_since_ns`` has no level, although the released version does not know it, so catalogs may differ in
-it after an upgrade. This is safe as long as it is only shown to people: no decision, comparison or size may depend on it. Therefore it is
-not in commands, results and topics, but only in snapshots and backups (``record_types``), where an older version skips it. The
-same holds for the date of the log (``Moment.date_ns``), of which it is made, and for ``Secrets.dates``. The subject of a remembered
-outcome (``request_ids``) is only in snapshots too. It decides who is told the outcome, never what is applied.
+A few fields are exempt. ``Check.status_since_ns`` has no level although the released version does not know it, so it may differ between
+catalogs after an upgrade. That is safe as long as it is only displayed: no decision, comparison or size may depend on it. It is therefore
+absent from commands, results and topics, and appears only in snapshots and backups (``record_types``), where an older version skips it. The
+same holds for the wall-clock date from which it is derived (``Moment.date_ns``), and for ``Secrets.dates``. The subject of a remembered
+outcome (``request_ids``) is also only in snapshots. It decides which requests receive the outcome, never what is applied.
 
-Apply is total and deterministic: every command has a result, and a refused command changes nothing. The rule holds for all modules that
+Applying is total and deterministic: every command has a result, and a refused command changes nothing. The rule holds for all modules that
 apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions``,
 ``restore`` and ``restore_trust``.
 """
@@ -64,8 +64,10 @@ MAX_AUTHOR_NAME: Final = 128
 
 
 class ApplyResult(Struct, frozen=True):
-    """The effect of one log entry: its outcome, and the topic entries and keys that it added, changed or removed. ``replaced``: the whole
-    state was replaced."""
+    """The effect of one log entry: its outcome, and the topic entries and keys that it added, changed or removed.
+
+    ``replaced`` says that a restore replaced the whole state.
+    """
 
     outcome: CommandOutcome
     touched: Touched
@@ -74,28 +76,33 @@ class ApplyResult(Struct, frozen=True):
 
 
 class CatalogState:
-    """The replicated state. ``autopilot`` is None until it is first written. ``applied_index``, ``applied_term`` and ``time_ns`` are those
-    of the last entry; ``time_ns`` is the only clock that decides anything. ``date_lead_ns`` is as in ``Moment``. ``changes`` is not
-    replicated, nor is ``term_before``, the term of the entry before the last; 0: unknown. ``ancestors`` are the IDs of the clusters that
-    this one continues by a restore, besides those in its secrets.
+    """The replicated state of the catalog.
 
-    A restore can skip indexes (docs/design/consensus.md#indexes-after-a-recovery). ``apply``, ``refuse`` and ``skip`` take the index of
-    consensus, as in ``log_index``. All other indexes are those that clients see, which are higher by ``skipped_indexes``."""
+    A restore can skip indexes (docs/design/consensus.md#indexes-after-a-recovery). ``apply``, ``refuse`` and ``skip`` take the index that
+    consensus uses, as in ``log_index``. All other indexes are those that clients see, which are higher by ``skipped_indexes``.
+    """
 
     def __init__(self) -> None:
         self.store = Store()
         self.results = Results()
         self.topics = self._new_topics()
         self.autopilot: AutopilotConfiguration | None = None
+        """None until the configuration is first written."""
         self.staging: Staging | None = None
+        """The restore that is in progress, if any."""
         self.ancestors: tuple[str, ...] = ()
+        """The IDs of the clusters whose backups were restored here, besides those listed in the cluster secrets."""
         self.changes = Changes()
+        """The recent changes, for display. Not replicated."""
         self.applied_index = 0
         self.skipped_indexes = 0
         self.applied_term = 0
         self.time_ns = 0
+        """The log time of the last entry. It never jumps, and is the only clock that decides anything."""
         self.date_lead_ns = 0
+        """How far the leader's wall clock is ahead of ``time_ns``."""
         self.term_before = 0
+        """The term of the entry before the last, or 0 if it is unknown. Not replicated."""
         self._timeline = Timeline()
 
     @property
@@ -105,7 +112,7 @@ class CatalogState:
 
     @property
     def place(self) -> Place:
-        """The last entry."""
+        """The log position of the last entry: its index, and a stamp (its time plus its term) that distinguishes different logs."""
         return Place(self.applied_index, self.time_ns + self.applied_term)
 
     @property
@@ -115,17 +122,19 @@ class CatalogState:
 
     @property
     def needs_alignment(self) -> bool:
-        """Whether other servers may give other indexes for old removals, because each began with its own snapshot of an older version.
-        A command with ``aligns_indexes`` gives all the same ones."""
+        """Whether servers may report different indexes for old removals, because each loaded its own snapshot from an older version.
+
+        A command with ``aligns_indexes`` makes them equal on all servers.
+        """
         return self.topics.forgotten.is_inherited or self.store.keys.deletions.forgotten.is_inherited
 
     def set_date(self, date_ns: int) -> None:
-        """Takes the date that the last entry states."""
+        """Sets the wall-clock date from the one that the last entry carries."""
         self.date_lead_ns = date_ns - self.time_ns
         self.changes.end_at(date_ns)
 
     def time_at(self, wall_ns: int) -> int:
-        """The time of the log at the present date, to compare with times that the state has from entries."""
+        """Converts a wall-clock time to log time, for comparison with the times that the state has from entries."""
         return max(self.time_ns, wall_ns - self.date_lead_ns)
 
     def stamp_of(self, index: int) -> int:
@@ -138,7 +147,7 @@ class CatalogState:
         return self._timeline.nearest(index, self.place).stamp + self.date_lead_ns
 
     def relation(self, place: Place) -> Relation:
-        """What a place is to the log that this state was made of."""
+        """Returns how a log position relates to the log from which this state was built: contained in it, ahead of it, and so on."""
         return self._timeline.relation(place, self.place)
 
     def apply(
@@ -200,13 +209,16 @@ class CatalogState:
             self.staging = None
 
     def _stamp(self, author: Author) -> Stamp:
-        """Name and account are stored, because the token may be gone when somebody asks."""
+        """Returns the key history's record of the last entry and its author. It copies the name and account, because the token may be
+        deleted later."""
         token = self.store.access.tokens.get(fold(author.accessor_id))
         name, account = ("", "") if token is None else (token.name[:MAX_AUTHOR_NAME], token.account)
         return Stamp(self.applied_index, self.date_ns, author.kind.value, author.accessor_id, name, account)
 
     def _new_topics(self) -> TopicIndexes:
-        store = self.store  # not ``self``: a replaced state in a cycle would wait for the garbage collector, which frees it in one step
+        # The closures must not capture ``self``: a replaced state in a reference cycle would be freed by the garbage collector in one long
+        # pause.
+        store = self.store
         return TopicIndexes(lambda topic: exists(store, topic), calculate=lambda topic: calculated_index(store, topic))
 
     def _restore(self, part: RestorePart, request_id: bytes, author: Author) -> ApplyResult:
@@ -224,7 +236,7 @@ class CatalogState:
             self.staging.add(part, moment, self.store)
             if part.last:
                 old, self.store = self.store, self.staging.finish(moment, self.store, part.terms, keeps_virtual=part.keeps_virtual)
-                if part.keeps_indexes:  # a view of a key takes no state with a lower index than it has
+                if part.keeps_indexes:  # a view of a key ignores states with a lower index than its own
                     self.store.keys.restored_at = index
                 if self.skipped_indexes and not self.store.keys.index_below(b""):  # the lost cluster may have had keys after its backup
                     self.store.keys.deletions.add(index, b"", is_prefix=True)
@@ -236,7 +248,7 @@ class CatalogState:
                 self.ancestors = tuple(dict.fromkeys((*self.ancestors, *part.ancestors)))[-MAX_ANCESTORS:]
                 self.staging, self.changes, replaced = None, self.changes.after(Restore(index, self.date_ns, author)), True
         except RostraError as error:
-            outcome = CommandOutcome(index, error.with_traceback(None))  # its frames refer to the staged records
+            outcome = CommandOutcome(index, error.with_traceback(None))  # the traceback would keep the staged records alive
             if self.staging is not None and self.staging.restore_id == part.restore_id:
                 self.staging = None
         self.results.remember(request_id, outcome, subject_of(part))
@@ -246,7 +258,7 @@ class CatalogState:
         """Gives the last entry a higher index."""
         self.skipped_indexes += index - self.applied_index
         self.applied_index = index
-        self._timeline = Timeline()  # it finds entries by their distance from the last one
+        self._timeline = Timeline()  # the old one locates entries by their distance from the last
 
     # --- commands ---
 
@@ -302,7 +314,7 @@ class CatalogState:
         end_lost_sessions(self.store, moment)
 
     def _change_autopilot(self, change: AutopilotChange) -> None:
-        """Replaces the configuration. The only possible refusal comes before the change, so no rollback is needed."""
+        """Replaces the configuration. The only possible error comes before the change, so no rollback is needed."""
         old = self.autopilot
         if change.only_at_index is not None and change.only_at_index != (old.modify_index if old is not None else 0):
             raise Conflict("the autopilot configuration was written meanwhile")

@@ -1,7 +1,8 @@
-"""Applies transactions. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+"""Applies transactions.
 
-The operations run in order, and each sees the effect of the earlier ones. A failed operation does not end the run, so that every failure is
-reported; the caller then undoes everything. The texts are those of Consul 1.8.7.
+This is part of the state machine, so it must be deterministic (see ``state``). The operations run in order, and each sees the effect of the
+earlier ones. A failed operation does not stop the run, so that every failure is reported; the caller then rolls everything back. The error
+texts are those of Consul 1.8.7.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ from rostra.common.model.keys import (
 from rostra.errors import BadRequest, Conflict, NotFound, RostraError
 
 MAX_RESULT_BYTES: Final = 2 * 1024 * 1024
-"""Most bytes of keys and values in a result. One value may come on top."""
+"""Maximum size of the keys and values in a result. The last value may exceed it."""
 KEY_OVERHEAD: Final = 64
-"""What a key counts besides its bytes."""
+"""Bytes that each key counts toward that limit in addition to its name and value."""
 
 Record: TypeAlias = KeyValue | Node | Service | Check
 
@@ -58,18 +59,18 @@ def run(store: Store, moment: Moment, transaction: Transaction) -> TransactionRe
 
 
 def rolled_back(result: TransactionResult) -> Conflict:
-    """The error of a transaction whose result has errors."""
+    """Returns the error for a transaction whose result has errors."""
     return Conflict(f"the transaction was rolled back: {result.errors[0].message}")
 
 
 class _Room:
-    """The bytes that are left in the result."""
+    """Tracks how many more bytes the result may contain."""
 
     def __init__(self) -> None:
         self._left = MAX_RESULT_BYTES
 
     def take(self, record: KeyValue) -> KeyValue:
-        """Returns the record if there is room for it; else raises ``BadRequest``."""
+        """Counts the record and returns it. Raises ``BadRequest`` if the result is already full."""
         if self._left < 0:
             raise BadRequest(f"the results take more than {MAX_RESULT_BYTES} bytes")
         self._left -= len(record.key) + len(record.value) + KEY_OVERHEAD

@@ -1,13 +1,17 @@
-"""Nodes, services and checks for clients.
+"""Serves nodes, services and checks to clients.
 
 ``servicer``               CatalogService: one call for each read or write
-``lists``                  the responses of its lists, whole or in pages; ``reads`` has their entries, pure
-``instances``              the message of an instance
+``record_lists``           the lists of nodes, instances and checks, concatenated from encoded records
+``forms``                  the sort order and messages of these lists
+``repeated``               decides which of these lists cache their encoded records
+``lists``                  the other lists, whole or paginated
+``reads``                  reads the entries of a list from the store; pure
+``instances``              converts an instance to its message
 ``service_views``          views of the store for forwarded service watches
-``record_lists``           the lists of nodes, instances and checks, joined from fragments; ``forms`` has their order and messages
-``repeated``               decides which of these lists keep their fragments
 ``inventory``              counts over all instances; pure
-``wan_keys``               gossip keys of the WAN pool, for client agents
-``registration_servicer``  RegistrationService: programs without an agent; their records are in ``programs``, pure
-``maintenance_servicer``   MaintenanceService: maintenance of any node; ``maintenance_orders`` wait for its agent
+``wan_keys``               repeats gossip key changes between the LAN and WAN pools
+``registration_servicer``  RegistrationService, for applications without an agent
+``programs``               the records of such an application; pure
+``maintenance_servicer``   MaintenanceService: sets maintenance mode on any node
+``maintenance_orders``     holds such a request until the node's agent has fetched and executed it
 """

@@ -1,4 +1,7 @@
-"""The records, the order and the messages of the lists of nodes, instances and checks. Pure."""
+"""Defines how CatalogService builds its lists of nodes, instances and checks from the entries of a topic. Pure.
+
+Each ``ListForm`` says which records an entry contains, how they are sorted, and which protobuf message represents them.
+"""
 
 from __future__ import annotations
 
@@ -53,4 +56,4 @@ WITHOUT_OUTPUTS: Final = {
     CHECKS: replace(CHECKS, message=partial(check_message, without_output=True), is_as_published=False),
     SERVICE_CHECKS: replace(SERVICE_CHECKS, message=partial(check_message, without_output=True), is_as_published=False),
 }
-"""The forms for ``without_check_outputs``."""
+"""The variant of each form for requests that set ``without_check_outputs``."""

@@ -1,4 +1,4 @@
-"""Counts over all instances: the usage of a datacenter, and a line for each service. The counters are fed in slices. Pure."""
+"""Aggregates instances into a datacenter's usage counts and a summary of each service. The caller adds them one by one. Pure."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from rostra.v1 import catalog_pb2
 
 NATIVE: Final = "connect-native"
 MESH_KINDS: Final = (NATIVE, "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway")
-"""The kinds that the usage always names. An ``api-gateway`` is named if there is one."""
+"""The kinds that the usage response always lists. ``api-gateway`` is listed only if there is one."""
 EXTERNAL_SOURCE: Final = "external-source"
-"""The key of the metadata in which programs such as Nomad name themselves."""
+"""The metadata key in which tools such as Nomad identify themselves."""
 
 
 def count_usage(usage: catalog_pb2.GetUsageResponse, service: Service) -> None:
-    """Adds an instance. A kind that Consul does not have counts as an ordinary service: clients choose that text freely."""
+    """Adds an instance to the counts. A kind that Consul does not define counts as an ordinary service, because clients can set any
+    text."""
     usage.instances += 1
     kind = service.kind or (NATIVE if service.connect_native else "")
     if kind in MESH_KINDS or kind == "api-gateway":
@@ -27,7 +28,7 @@ def count_usage(usage: catalog_pb2.GetUsageResponse, service: Service) -> None:
 
 
 class Inventory:
-    """The instances of one service name."""
+    """The summary of all instances with one service name."""
 
     def __init__(self, service: Service) -> None:
         self._name = service.name

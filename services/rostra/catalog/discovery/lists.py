@@ -1,5 +1,8 @@
-"""The lists of CatalogService other than ``record_lists``. A ``Sieve`` selects the records. Where none fits, the permissions also come
-before ``wanted``, the filter expression, or that could tell what hidden records have."""
+"""Builds CatalogService's lists of services, of a node's services, of the inventory and of coordinates. ``record_lists`` has the others.
+
+A list is returned whole or in pages. A ``Sieve`` applies the caller's permissions and the request's conditions. Where none is used, the
+permissions are still checked before ``wanted``, the filter expression, which could otherwise reveal the contents of hidden records.
+"""
 
 from __future__ import annotations
 
@@ -35,14 +38,16 @@ from rostra.v1.common_pb2 import ReadMeta
 
 SERVICE: Final = "service"
 CHECK: Final = "check"
-"""The first parts of the keys in the list of a node, which has both."""
+"""The first element of a page key in a node's list, which contains both services and checks."""
 COORDINATE_PAGES: Final = 16
-"""A page of coordinates is as large as so many others, about 17,000 nodes, because each one asks gossip for all of its coordinates."""
+"""A page of coordinates is this many times the usual size, about 17,000 nodes, because each page fetches all coordinates from gossip."""
 
 
 class CatalogLists:
-    """``store`` returns the present store. Each method takes its entries before its first await, so that a whole list is that of
-    ``meta``."""
+    """Builds the lists. ``store`` returns the current store.
+
+    Each method captures its entries before its first await, so that a whole list matches the index in ``meta``.
+    """
 
     def __init__(self, store: Callable[[], Store]) -> None:
         self._store = store
@@ -113,7 +118,10 @@ class CatalogLists:
         return response
 
     async def _hides_instances(self, caller: Caller) -> bool:
-        """Looks at the whole catalog: a response for each page would tell between which names the hidden ones are."""
+        """Whether any instance is hidden from the caller.
+
+        Scans the whole catalog, because a flag on each page would reveal between which names the hidden instances lie.
+        """
         if visible_set(caller, CATALOG):
             store = self._store()
             nodes = store.nodes.frozen()
@@ -125,7 +133,10 @@ class CatalogLists:
     async def coordinates(
         self, request: catalog_pb2.ListNodeCoordinatesRequest, caller: Caller, of_members: Mapping[str, Coordinate]
     ) -> catalog_pb2.ListNodeCoordinatesResponse:
-        """Pages are in order of the folded name, as the store is. A whole list is in order of the name itself."""
+        """Lists the nodes' coordinates, from gossip or else from the store.
+
+        Pages are sorted by lowercase name, like the store. A whole list is sorted by the name as written.
+        """
         page = NamedPage(request, "coordinates", parts=2, max_bytes=RAISED_BYTES)
         page.page_bytes *= COORDINATE_PAGES
         nodes = Entries(self._store, page).of_table(lambda store: store.nodes)

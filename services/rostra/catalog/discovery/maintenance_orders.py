@@ -1,4 +1,8 @@
-"""The orders for maintenance that wait at the leader for their agents. They are only in memory, and end with their request."""
+"""Holds requests to change a node's maintenance mode ("orders") on the leader until the node's agent has executed them.
+
+The leader notifies the agent with a gossip event. The agent then fetches its orders and reports the results. Orders are kept only in
+memory, and are dropped when their request returns.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ class _Open:
 
 
 class MaintenanceOrders:
-    """``send_event`` broadcasts a name and a payload by gossip."""
+    """The pending orders. ``send_event`` broadcasts a gossip event with a name and a payload."""
 
     def __init__(self, send_event: Callable[[str, bytes], Awaitable[object]], is_leader: Callable[[], bool]) -> None:
         self._send_event = send_event
@@ -34,8 +38,11 @@ class MaintenanceOrders:
         self._open: dict[bytes, _Open] = {}
 
     async def deliver(self, node: str, order: MaintenanceOrder) -> None:
-        """Returns when the agent of the node has stored the change. Raises ``UnknownOutcome`` if it has the order and does not report.
-        After any other error nothing was changed, and the agent can no longer get the order."""
+        """Delivers an order, and returns when the node's agent has stored the change.
+
+        Raises ``UnknownOutcome`` if the agent has fetched the order but does not report. After any other error nothing has changed, and the
+        agent can no longer fetch the order.
+        """
         if len(self._open) >= MAX_OPEN:
             raise Busy(f"{MAX_OPEN} orders for maintenance are open", retry_after_s=NOTICE_EVERY_S)
         waiting = self._open[order.id] = _Open(node, order)
@@ -49,7 +56,7 @@ class MaintenanceOrders:
             raise Conflict(f'the agent of node "{node}" changed nothing: {waiting.refusal}')
 
     def fetch(self, node: str) -> Sequence[MaintenanceOrder]:
-        """The orders for the node without a report. They are returned again, because a response may be lost."""
+        """Returns the node's orders that have no result yet, including those fetched before, because a response may be lost."""
         key = fold(node)
         found = [each for each in self._open.values() if each.node == key and not each.reported.is_set()]
         for each in found:
@@ -57,7 +64,7 @@ class MaintenanceOrders:
         return [each.order for each in found]
 
     def report(self, node: str, order_id: bytes, refusal: str) -> None:
-        """Ends an order. An unknown one, or one for another node, is ignored."""
+        """Records an order's result; ``refusal`` is empty on success. Ignores an unknown order, and one for another node."""
         waiting = self._open.get(order_id)
         if waiting is not None and waiting.node == fold(node):
             waiting.refusal = refusal
@@ -76,7 +83,7 @@ class MaintenanceOrders:
                         return
         if waiting.fetched.is_set():
             return
-        if not self._is_leader():  # the agent asks the new one
+        if not self._is_leader():  # the agent will fetch from the new leader
             raise NotLeader
         raise Conflict(f'the agent of node "{node}" did not fetch the order within {FETCH_S:g} s, so nothing was changed: {cause}')
 

@@ -1,5 +1,8 @@
-"""MaintenanceService: the leader judges the caller, and passes the order to the agent of the node without the token
-(docs/design/local.md#remote-maintenance-mode). Converts between proto and domain types."""
+"""Implements MaintenanceService, which sets maintenance mode on any node or service (docs/design/local.md#remote-maintenance-mode).
+
+The leader authorizes the caller, and passes the request to the node's agent as an "order", without the caller's token. The agent fetches
+the order and reports the result through the same service.
+"""
 
 from __future__ import annotations
 
@@ -41,11 +44,11 @@ MAX_NAME_CHARACTERS: Final = 4096
 ID_BYTES: Final = 16
 NAME_AUTHOR_S: Final = 1.0
 WITHOUT_ORDERS: Final = ("0.1.", "0.2.")
-"""The versions that do not know this service."""
+"""The versions that do not support this service."""
 
 
 class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
-    """Serves MaintenanceService. A follower passes each call to the leader, once."""
+    """Serves MaintenanceService. A follower forwards each call to the leader, without retries."""
 
     def __init__(self, parts: CatalogParts, members: MemberTracker, gossip: GossipClient) -> None:
         super().__init__(parts)
@@ -107,7 +110,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         return await self._commands.write(command, timeout_s=timeout_s(request.header), author=client_author(caller.accessor_id))
 
     async def _name_author(self, caller: Caller, node: str, order: MaintenanceOrder, after_index: int) -> None:
-        """Tells all servers that the agent made its change for the caller. If that fails, the agent stays the author."""
+        """Records on all servers that the agent made its change on the caller's behalf. If that fails, the agent remains the author."""
         changes, check_id = self._state.changes, maintenance_check_id(order.service_id)
         for effect in changes.of_check(node, check_id, after_index + 1):
             if effect.author.kind is AuthorKind.AGENT and bool(effect.after) == order.enable:
@@ -117,7 +120,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
                 return
 
     async def _fresh_caller(self, header: common_pb2.RequestHeader) -> Caller:
-        """Also without access control, the state then has every acknowledged write."""
+        """Returns the caller once the state has every acknowledged write. It waits even if access control is off."""
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         return await self._access.caller()
 
@@ -130,13 +133,13 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
             CLIENT.reset(before)
 
     def _require_node(self, caller: Caller, name: str) -> None:
-        """Rules know upper and lower case, and the catalog does not. So the name in the catalog counts."""
+        """Requires write permission on the node. ACL rules are case-sensitive and the catalog is not, so the stored spelling is checked."""
         node = self._state.store.nodes.get(fold(name))
         if not caller.allows(Resource.NODE, Level.WRITE, name if node is None else node.name):
             raise PermissionDenied(caller.refusal(Resource.NODE, Level.WRITE, name))
 
     def _service(self, caller: Caller, node_name: str, service_id: str) -> Service:
-        """The service, if the caller may write it. One that the caller may neither write nor see is unknown."""
+        """Returns the service if the caller may write it. One that the caller may neither write nor see is reported as not found."""
         if not caller.allows_any(Resource.SERVICE, Level.WRITE):
             raise PermissionDenied(caller.refusal(Resource.SERVICE, Level.WRITE, None))
         store = self._state.store
@@ -149,7 +152,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         raise NotFound(f'No service with ID "{service_id}" on node "{node_name}"')
 
     def _node_with_agent(self, name: str) -> Node:
-        """The node, unless it is known that no order can reach its agent."""
+        """Returns the node. Raises an error if an order is known to be unable to reach its agent."""
         node, datacenter = self._state.store.nodes.get(fold(name)), self.datacenters.own
         if node is None:
             raise NotFound(f'Unknown node "{name}"')
@@ -163,7 +166,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         if _is_older(agent):
             why = f'its agent has version {agent.tags["build"]}; run "rostra maint" there'
             raise Conflict(f'nothing was changed on node "{node.name}": {why}')
-        for member in self._members.members.values():  # the agent may ask any server
+        for member in self._members.members.values():  # the agent may fetch from any server
             if _is_older(member) and _may_run(member) and is_server(member.tags, datacenter):
                 raise Unsupported(f'server "{member.name}" has version {member.tags["build"]}')
         return node

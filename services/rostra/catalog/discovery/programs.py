@@ -1,7 +1,8 @@
-"""Programs that register without an agent: the records that the catalog has of them. Pure.
+"""Builds the catalog records of an application that registers over a gRPC stream, without an agent. Pure.
 
-Each program is a node of its own, with one service. Node and session have the ID that the program chose, and the session owns the node
-(``session_commands``). So the leader removes a program that nobody renews, whichever server it was connected to.
+Each application gets its own node, with one service. The node and a session both have an ID that the application chose, and the session
+owns the node (see ``session_commands``). When the session is no longer renewed, the leader therefore removes the application, whichever
+server it was connected to. The API calls such an application a "program".
 """
 
 from __future__ import annotations
@@ -20,14 +21,16 @@ MIN_GRACE_S: Final = 3.0
 MAX_GRACE_S: Final = 3600.0
 DEFAULT_GRACE_S: Final = 10.0
 RENEWALS: Final = 3
-"""How often a program reports in each grace period."""
+"""Number of times that an application reports in each grace period."""
 CHECK_TYPE: Final = "program"
-"""The type of its checks. Lists of checks have no metadata of the node."""
+"""The type of an application's checks. It identifies them in lists of checks, which lack the node's metadata."""
 
 
 def program_registration(asked: Registration, before: Registration | None) -> Registration:
-    """The registration of a program as the catalog stores it. ``before`` is the last one on the same stream. The limits of all
-    registrations are checked when it is proposed."""
+    """Validates an application's registration, and returns it as the catalog stores it.
+
+    ``before`` is the previous registration on the same stream. The general limits on registrations are checked when it is proposed.
+    """
     node, service = asked.node, asked.service
     if not node.id:
         raise BadRequest("Must provide the ID of the node, a UUID that the program chooses", field="registration.node.id")
@@ -45,8 +48,11 @@ def program_registration(asked: Registration, before: Registration | None) -> Re
 
 
 def program_session(registration: Registration, grace_s: float) -> Session:
-    """The session that keeps the program in the catalog. Its time to live begins with each report, so it includes the time to the next
-    one: a connection that breaks just before that leaves the whole grace period."""
+    """Returns the session that keeps the application in the catalog.
+
+    Each report restarts the TTL, which is the grace period plus one report interval. A connection that breaks just before a report
+    therefore still has the whole grace period.
+    """
     assert registration.service is not None, "a program has a service"
     if not MIN_GRACE_S <= grace_s <= MAX_GRACE_S:
         raise BadRequest(f"the grace period must be {MIN_GRACE_S:.0f} s to {MAX_GRACE_S:.0f} s, not {grace_s:g} s", field="grace_ms")
@@ -55,12 +61,12 @@ def program_session(registration: Registration, grace_s: float) -> Session:
 
 
 def report_interval_s(grace_s: float) -> float:
-    """The longest time between two reports of a program."""
+    """Returns the maximum time between two reports of an application."""
     return round(grace_s / RENEWALS, 3)
 
 
 def is_unchanged(store: Store, registration: Registration, index: int) -> bool:
-    """Whether the catalog still has all records as they were at ``index``. Operators and other programs can change them."""
+    """Whether the catalog still has all records as they were at ``index``. Operators and other applications can change them."""
     assert registration.service is not None, "a program has a service"
     node = fold(registration.node.name)
     records = (

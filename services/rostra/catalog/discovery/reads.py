@@ -1,4 +1,4 @@
-"""The entries of the lists of single reads, in order of key. Pure."""
+"""Reads the entries of CatalogService's lists from the store, in key order, either whole or from a page's cursor on. Pure."""
 
 from __future__ import annotations
 
@@ -20,27 +20,27 @@ from rostra.common.model.topics import Topic
 from rostra.common.rpc.pages import CHUNK, NamedPage, entries_behind
 
 FIRST: Final[Key] = ("", "")
-"""Sorts before all keys. It is also the key of entries of a whole list, which need none."""
+"""A key that sorts before all others. Also used for the entries of an unpaginated list, which need no key."""
 
 R = TypeVar("R", bound=Changing)
 
 
 def last_change(state: CatalogState, topics: Iterable[Topic]) -> int:
-    """The log index at which a response that depends on these topics last changed. At least 1, because 0 means "do not wait"."""
+    """Returns the log index of the last change to any of these topics. At least 1, because an index of 0 means "do not wait"."""
     return max(1, *(state.topics.of(topic) for topic in topics))
 
 
 def find_node(store: Store, name_or_id: str) -> Node | None:
-    """Finds a node by name (without case), else by ID."""
+    """Finds a node by name, ignoring case, or else by ID."""
     return store.nodes.get(fold(name_or_id)) or store.node_with_id(name_or_id)
 
 
 class Entries:
-    """The entries for one answer, with their keys. The store may change while they are read, in slices. All names are folded.
+    """Yields (key, record) pairs for one response. The store may change while the caller consumes them. All names must be lowercase.
 
-    A whole list is captured at the call, so it is that of one moment. A page is read from the live store, from its key on: a capture for
-    each page would make the work quadratic. ``store`` returns the present store, which a restore replaces. A record that is None stands
-    for a step without an entry.
+    An unpaginated list is captured at the call, so it reflects a single moment. A page is read from the live store, starting after its
+    cursor, because a capture for each page would make the work quadratic. ``store`` returns the current store, which a restore replaces. A
+    record of None is not an entry; it only lets the caller yield to the event loop during a long scan.
     """
 
     def __init__(self, store: Callable[[], Store], page: NamedPage) -> None:
@@ -49,20 +49,23 @@ class Entries:
         self._is_whole = page.is_whole
 
     def of_table(self, table: Callable[[Store], Table[str, R]]) -> Iterator[tuple[str, R]]:
-        """The records of a table whose keys are names or IDs."""
+        """Yields the records of a table whose keys are names or IDs."""
         if self._is_whole:
             return table(self._store()).capture()
         return entries_behind(lambda key: table(self._store()).behind(key, CHUNK), self._after[0])
 
     def sessions(self, node: str) -> Iterator[tuple[str, Session]]:
-        """At least the sessions on the node; empty: on all. Those of a node are not kept in order, so only a few are sorted."""
+        """Yields the sessions on the node, and possibly others; all sessions if ``node`` is empty.
+
+        A node's sessions are not stored in order, so they are sorted only if there are few. Otherwise the whole table is returned.
+        """
         table = self._store().sessions
         if not node or table.count_on(node) > topic_walks.AT_ONCE:
             return self.of_table(lambda store: store.sessions)
         return ((key, session) for session in table.on(node) if (key := fold(session.id)) > self._after[0])
 
     def service_names(self) -> Iterator[str]:
-        """The service names in each spelling. They are always read from the live store."""
+        """Yields the service names, each spelling separately. They are always read from the live store."""
         after = self._after[0]
         while names := list(islice(self._store().name_uses.irange(after, inclusive=(False, True)), CHUNK)):
             yield from names
@@ -74,7 +77,7 @@ class Entries:
         return ((name, self._store().summary(name)) for name in self.service_names())
 
     def summaries_on(self, counts: Callable[[Node], bool]) -> Iterator[tuple[str, ServiceSummary | None]]:
-        """The summaries of the instances on the nodes for which ``counts`` is true."""
+        """Yields the service summaries, counting only instances on nodes for which ``counts`` is true."""
         if self._is_whole:
             return _captured_summaries(self._store().nodes.capture(), self._store().services.frozen(), counts)
         return self._live_summaries(counts)
@@ -98,19 +101,19 @@ class Entries:
         return entries_behind(lambda key: self._store().instances_behind(service, key, CHUNK), after)
 
     def services_on(self, node: str, after: str) -> Iterator[tuple[Key, Service]]:
-        """The services on the node, behind the ID ``after``."""
+        """Yields the node's services whose IDs sort after ``after``."""
         if self._is_whole:
             return ((FIRST, service) for service in self._store().services_on(node))
         return _on_node(lambda: self._store().services, node, after)
 
     def checks_on(self, node: str, after: str) -> Iterator[tuple[Key, Check]]:
-        """The checks on the node, behind the ID ``after``."""
+        """Yields the node's checks whose IDs sort after ``after``."""
         if self._is_whole:
             return ((FIRST, check) for check in self._store().checks_on(node))
         return _on_node(lambda: self._store().checks, node, after)
 
     def checks_in(self, status: HealthStatus | None) -> Iterator[tuple[Key, Check]]:
-        """The checks in that state; None: in any."""
+        """Yields the checks with this status, or all checks if ``status`` is None."""
         if self._is_whole:
             return self._store().checks.capture() if status is None else ((FIRST, each) for each in self._store().checks_in(status))
         after = (self._after[0], self._after[1])
@@ -119,9 +122,9 @@ class Entries:
         return entries_behind(lambda key: self._store().checks_behind(status, key, CHUNK), after)
 
     def checks_of_service(self, service: str) -> Iterator[tuple[tuple[str, ...], Check | None]]:
-        """The checks of the service's instances, without those of their nodes."""
+        """Yields the checks of the service's instances, without those of their nodes."""
         key = (self._after[0], self._after[1])
-        begun = self._store().instance(key)  # the page before may have ended within its checks
+        begun = self._store().instance(key)  # the previous page may have ended within its checks
         first = [(key, begun)] if begun is not None and fold(begun.service.name) == service else []
         return _own_checks(chain(first, self.instances(service)), self._after)
 

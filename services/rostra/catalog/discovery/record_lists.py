@@ -1,7 +1,8 @@
-"""The encoded responses of ListNodes, ListServiceInstances and ListChecks.
+"""Builds the encoded responses of ListNodes, ListServiceInstances and ListChecks.
 
-A response is a concatenation of fragments. A list that is read repeatedly takes them from the publisher of its topic; any other encodes the
-records of the store.
+A response is a concatenation of fragments, each of which is one encoded record. A list that is read repeatedly takes them from a
+``Listing``, a cache in the publisher of its topic. Any other list encodes the records from the store. A ``Sieve`` selects the records by
+the caller's permissions and the request's conditions; ``wanted`` is its compiled filter expression.
 """
 
 from __future__ import annotations
@@ -58,19 +59,22 @@ class _Read(Struct, frozen=True, kw_only=True):
     """Reads the records from the store."""
     select: Select
     selection: bytes | None
-    """Identifies ``select``. None if its results must not be cached."""
+    """The cache key of ``select``, or None if its results must not be cached."""
     node_name: Callable[[Any], str]
 
 
 def check_near(request: ListRequest) -> None:
-    """Raises ``BadRequest`` for pages in order of distance. Coordinates change between pages, so entries would be skipped or repeated."""
+    """Raises ``BadRequest`` if the request wants pages sorted by distance. Coordinates change between pages, so entries would be skipped or
+    repeated."""
     if request.near and request.paged:
         raise BadRequest('pages are in order of name, so "paged" cannot be set with "near"', field="paged")
 
 
 class RecordLists:
-    """``store`` returns the current store, and ``member_coordinates`` the coordinates from gossip. Each method captures its records before
-    its first await, so that a whole list is that of ``meta``."""
+    """Builds the lists. ``store`` returns the current store, and ``member_coordinates`` the coordinates from gossip.
+
+    Each method captures its records before its first await, so that an unpaginated list matches the index in ``meta``.
+    """
 
     def __init__(
         self, store: Callable[[], Store], publications: Publications, member_coordinates: Callable[[], Awaitable[Mapping[str, Coordinate]]]
@@ -142,7 +146,7 @@ class RecordLists:
         return await self._respond(read, request.near, caller, catalog_pb2.ListChecksResponse(meta=meta))
 
     async def _respond(self, read: _Read, near: str, caller: Caller, response: ListResponse) -> bytes:
-        """``response`` holds the fields other than the list."""
+        """Returns the encoded response. ``response`` holds its fields other than the list."""
         page, listing = read.page, self._repeated.find(read.topic, read.form)
         parts = self._from_store(read) if listing is None else self._from_listing(read, listing)
         fragments: list[bytes] = []
@@ -197,7 +201,10 @@ def _page(request: ListRequest, name: str, *, parts: int) -> NamedPage:
 
 
 def _sieve(request: ListRequest, caller: Caller, conditions: Conditions, wanted: Predicate | None) -> tuple[Sieve, bytes | None]:
-    """Returns the rules of a request, and their digest. Report mode has none, because it logs the missing permissions of each token."""
+    """Returns the request's ``Sieve``, and a digest of it to use as a cache key.
+
+    In report-only mode the digest is None, because the missing permissions of each token must be logged.
+    """
     if isinstance(caller, ReportingCaller):
         return Sieve(caller, conditions, wanted), None
     visible = visible_set(caller, (Resource.NODE,) if isinstance(request, catalog_pb2.ListNodesRequest) else CATALOG)
@@ -216,7 +223,7 @@ def _selected(read: _Read, listing: Listing, blocks: list[Block]) -> Iterator[Se
 
 
 def _with_coordinates(coordinates: Mapping[str, Coordinate], part: Selected) -> Selected:
-    """Encodes the nodes that have a coordinate again, because topics omit it."""
+    """Re-encodes the nodes that have a coordinate, because topics omit coordinates."""
     if coordinates.keys().isdisjoint(map(attrgetter("name"), part.records)):
         return part
     fragments = [

@@ -1,7 +1,8 @@
-"""RegistrationService: keeps programs without an agent in the catalog while they report. Converts between proto and domain types.
+"""Implements RegistrationService, which keeps an application without an agent in the catalog for as long as it reports on a stream.
 
-A server remembers nothing about a program. Each message of the program renews its session on the leader, so the program can continue at any
-server after a break. Between two messages no task and no timer works for it here.
+The server keeps no state about the application beyond the stream. Each message renews the application's session on the leader, so after a
+disconnect the application can continue on any server. Between messages, no task or timer runs for it here. The API calls such an
+application a "program".
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from rostra.v1 import common_pb2, registration_pb2, registration_pb2_grpc
 Renew = Callable[[str], Awaitable[None]]
 """Renews a session on the leader."""
 _HEADER: Final = common_pb2.RequestHeader()
-"""The writes of a stream have no request ID of the client: a repeated message has the same effect."""
+"""An empty header. A stream's writes need no client request ID, because repeating a message has the same effect."""
 
 
 class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
@@ -61,12 +62,12 @@ class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
                 program.change(registration_from_proto(request.registration))
             index = await (program.leave() if request.leaves else program.keep())
             yield registration_pb2.RegisterProgramResponse(index=index, next_within_ms=milliseconds(program.interval_s))
-            # The end of the stream without ``leaves`` is a break: the program may already continue at another server.
+            # A stream that closes without ``leaves`` is only a disconnect: the application may already be continuing on another server.
             request = None if request.leaves else await anext(requests, None)
 
 
 class _Program:
-    """The program at the other end of a stream."""
+    """The application at the other end of a stream."""
 
     def __init__(self, parts: CatalogParts, writes: ClientWrites, renew: Renew, grace_s: float) -> None:
         self._audit = parts.audit
@@ -76,7 +77,7 @@ class _Program:
         self._grace_s = grace_s
         self._registration: Registration | None = None
         self._index = 0
-        """The log index at which the catalog had the registration; 0: it must be written."""
+        """The log index at which the catalog had the current registration, or 0 if it must still be written."""
         self.interval_s = report_interval_s(grace_s)
 
     def change(self, asked: Registration) -> None:
@@ -86,8 +87,11 @@ class _Program:
         self._registration, self._index = program_registration(asked, self._registration), 0
 
     async def keep(self) -> int:
-        """Begins the session with the registration, or renews it and writes what has changed. Returns the index at which the catalog has
-        it. Raises ``NotFound`` if the session has just ended: the program must connect again."""
+        """Creates the session together with the registration, or renews the session and writes any changes.
+
+        Returns the index at which the catalog has the registration. Raises ``NotFound`` if the session has just been invalidated; the
+        application must then reconnect.
+        """
         registration, session = self._records
         begin = CommandGroup((registration, CreateSession(session)))
         with self._audit.record_denial(begin):
@@ -96,7 +100,7 @@ class _Program:
             try:
                 self._index = await self._writes.write(begin, _HEADER)
                 return self._index
-            except Conflict:  # another node has the name, or this catalog was behind and has the session only now
+            except Conflict:  # another node has the name, or this catalog was behind and has only now seen the session
                 if fold(session.id) not in self._driver.state.store.sessions:
                     raise
         await self._renew(session.id)
@@ -105,7 +109,7 @@ class _Program:
         return self._index
 
     async def leave(self) -> int:
-        """Removes the program."""
+        """Removes the application by destroying its session."""
         return await self._writes.write(DestroySession(self._records[1].id), _HEADER)
 
     @property

@@ -1,6 +1,7 @@
-"""Gives lists that are read repeatedly a ``Listing`` in the publisher of their topic.
+"""Decides which lists of nodes, instances and checks are cached, and loads their caches.
 
-All tokens share the publisher of the whole topic, so further tokens add no work to writes.
+A list that is read twice within ``KEEP_S`` gets a ``Listing``: its encoded records, which the publisher of its topic keeps up to date. All
+tokens share the publisher of the unfiltered topic, so additional tokens add no work to writes.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ MAX_REMEMBERED: Final = 16_384
 
 
 class RepeatedLists:
-    """``store`` returns the current store. Topics have folded names."""
+    """Tracks when each list was last read. ``store`` returns the current store. Topic names must be lowercase."""
 
     def __init__(self, store: Callable[[], Store], publications: Publications) -> None:
         self._store = store
@@ -32,7 +33,7 @@ class RepeatedLists:
         self._loading: dict[tuple[Topic, ListForm], None] = {}
 
     def find(self, topic: Topic, form: ListForm) -> Listing | None:
-        """Returns the complete listing, or None. That of a small topic is created immediately if the read is a repetition."""
+        """Returns the list's fully loaded listing, or None. For a small topic, a repeated read creates the listing synchronously."""
         publisher = self._publications.whole(topic)
         listing = None if publisher is None else publisher.listings.get(form)
         if listing is not None and not listing.pending:
@@ -48,7 +49,7 @@ class RepeatedLists:
         return publisher.listings[form]
 
     def note_read(self, topic: Topic, form: ListForm) -> None:
-        """Records that a list without a listing was read to its end. After a repetition, loads the listing in the background."""
+        """Records that a list without a listing was read to its end. If this is a repeated read, loads the listing in the background."""
         if not exists(self._store(), topic):
             return
         loop = asyncio.get_running_loop()

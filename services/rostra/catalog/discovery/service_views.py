@@ -1,4 +1,8 @@
-"""Views of the store for the service watches that agents forward, so that these share their responses like those at the gRPC port."""
+"""Serves the service watches (WatchServiceInstances) that agents forward to this server.
+
+Each watched service is copied from the store into a ``View``. The watches can then share encoded responses with the same code that serves
+them at an agent's gRPC port.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,10 @@ from rostra.views.view import View
 
 
 class ServiceView:
-    """All instances of one service, so that all tokens share their fragments. The index of ``view`` only counts its changes."""
+    """A view of all instances of one service, unfiltered, so that all tokens share its encoded records.
+
+    ``view.index`` is only a change counter; ``index`` is the log index.
+    """
 
     def __init__(self, parts: CatalogParts, topic: Topic) -> None:
         self.view = View(topic)
@@ -32,7 +39,7 @@ class ServiceView:
         self._updating = asyncio.Lock()
 
     async def update(self) -> None:
-        """Makes the view at least as fresh as the store is now. Read it before the next await."""
+        """Makes the view at least as fresh as the store is now. Read the view before the next await."""
         updates = self._updates
         if self.index != last_change(self._driver.state, (self.view.topic,)):
             async with self._updating:
@@ -40,7 +47,7 @@ class ServiceView:
                     await self._copy()
 
     async def _copy(self) -> None:
-        """Unchanged entries stay, with their fragments."""
+        """Copies the service from the store into the view. Unchanged entries are kept, along with their cached encodings."""
         time_slice = await begin_request()
         state, view = self._driver.state, self.view
         index = last_change(state, (view.topic,))
@@ -58,7 +65,7 @@ class ServiceView:
 
 
 class ServiceViews:
-    """The views that watches use. A view is freed with its last watch."""
+    """The views that are in use, by topic. A view is freed with its last watch."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self.parts = parts
@@ -69,10 +76,13 @@ class ServiceViews:
 
 
 class StoreReader:
-    """Implements ``ServiceReader``. The caller sets ``changed`` when the service, a permission or the leader has changed."""
+    """Reads a service from the store for one watch. Implements ``ServiceReader``.
+
+    The caller sets ``changed`` when the service, a permission or the leader has changed.
+    """
 
     is_cut_off = False
-    """A forwarded watch ends when its agent leaves this server."""
+    """Always False, because a forwarded watch is closed when its agent disconnects from this server."""
 
     def __init__(self, views: ServiceViews, request: WatchServiceInstancesRequest) -> None:
         self.changed = asyncio.Event()

@@ -1,4 +1,8 @@
-"""CatalogService: single reads and writes, and the watch of a service. Converts between proto and domain types."""
+"""Implements CatalogService: reads and writes of nodes, services and checks, the watch of a service, and operator requests.
+
+The operator requests cover autopilot, the Raft servers, datacenters, gossip keys, coordinates and user events. The servicer authorizes each
+call, and converts between proto and domain types.
+"""
 
 from __future__ import annotations
 
@@ -162,7 +166,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         self, request: catalog_pb2.AuthorizeOperationRequest, context: Any
     ) -> catalog_pb2.AuthorizeOperationResponse:
         operation = _operation(request)
-        if self._agreement is not None:  # the state of a catalog that has just started does not show yet whether the cluster has tokens
+        if self._agreement is not None:  # a catalog that has just started does not know yet whether the cluster uses ACLs
             await self._agreement.wait_until_asked(min(timeout_s(request.header) or HOLD_S, HOLD_S))
         change = Change("force-leave", "member", request.member) if operation is GossipOperation.FORCE_LEAVE else _OF_KEYS.get(operation)
         with Recording() if change is None else self._audit.record(change, request.header.request_id) as recording:
@@ -289,7 +293,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
 
     @in_any_datacenter(CatalogServiceStub)
     async def GetUsage(self, request: catalog_pb2.GetUsageRequest, context: Any) -> catalog_pb2.GetUsageResponse:
-        if request.options.wait_index:  # refuses before the wait too
+        if request.options.wait_index:  # deny an unauthorized caller before the wait, too
             (await self._reads.caller(request.header, Consistency.STALE)).require(Resource.OPERATOR, Level.READ)
         meta, caller = await self._read(request.header, request.options, lambda: (SERVICES_WITH_INSTANCES, NODES))
         caller.require(Resource.OPERATOR, Level.READ)
@@ -304,8 +308,10 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     async def _read(
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Callable[[], Sequence[Topic]]
     ) -> tuple[common_pb2.ReadMeta, Caller]:
-        """Waits until the state is fresh enough and, for a blocking query, has changed. Returns the freshness of the response, and who the
-        request acts for. The method must read the state before its next await, so that the response is not older than it says."""
+        """Waits until the state is fresh enough and, for a blocking query, has changed. Returns the response's metadata and the caller.
+
+        The calling method must read the state before its next await, so that the response is not older than its metadata says.
+        """
         meta = await self._reads.wait_for_change(options, timeout_s(header), topics, lambda: queries.last_change(self._state, topics()))
         return meta, await self._access.caller()
 
@@ -326,5 +332,5 @@ def _operation(request: catalog_pb2.AuthorizeOperationRequest) -> GossipOperatio
 
 
 def _wanted(options: common_pb2.ReadOptions, schema: Schema) -> Predicate | None:
-    """The compiled filter expression; None if the caller wants all records. Raises ``BadRequest`` for an invalid expression."""
+    """Returns the compiled filter expression, or None if the request has none. Raises ``BadRequest`` if it is invalid."""
     return compile_filter(options.filter, schema) if options.filter else None

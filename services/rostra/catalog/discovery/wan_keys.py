@@ -1,8 +1,8 @@
-"""Repeats a gossip key change in a server's other pool (docs/design/gossip.md): from LAN to WAN for a client agent, and from WAN to LAN
-for another datacenter.
+"""Repeats a gossip key change in a server's other pool (docs/design/gossip.md): from LAN to WAN for a client agent, and from WAN to LAN for
+another datacenter.
 
-The server only repeats what its own keyring shows. So no key travels to the server port, which may have no TLS. And a caller who is no
-member of a pool cannot bring in a key, even without access control.
+The request carries only a digest, and the server repeats only a change that its own keyring already shows. No key is therefore sent to the
+server port, which may lack TLS, and a caller that is not a member of a pool cannot introduce a key, even without access control.
 """
 
 from __future__ import annotations
@@ -16,14 +16,15 @@ from rostra.errors import Conflict
 
 
 async def mirror_key_change(gossip: GossipClient, action: KeyAction, digest: bytes, relay_factor: int) -> KeyChange:
-    """``digest`` is the SHA-256 of the key. Raises ``Conflict`` if the change has not reached this server in the LAN pool."""
+    """Repeats a LAN key change in the WAN pool. ``digest`` is the key's SHA-256. Raises ``Conflict`` if the change has not reached this
+    server."""
     if WAN not in (await gossip.get_status()).pools:
         return KeyChange(0, 0, {})
     return await _mirror(gossip, LAN, WAN, action, digest, relay_factor)
 
 
 async def mirror_wan_key_change(gossip: GossipClient, action: KeyAction, digest: bytes, relay_factor: int) -> KeyChange:
-    """The other direction. Raises ``Conflict`` if the change has not reached this server in the WAN pool."""
+    """Repeats a WAN key change in the LAN pool. Raises ``Conflict`` if the change has not reached this server."""
     return await _mirror(gossip, WAN, LAN, action, digest, relay_factor)
 
 

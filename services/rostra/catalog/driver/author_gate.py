@@ -1,7 +1,8 @@
-"""Decides whether commands get their author (docs/design/catalog.md#authors).
+"""Decides whether proposed commands record their author, the token or component that made them (docs/design/catalog.md#authors).
 
-An author needs a level. Every write has one, so the first write after an upgrade would end the way back to the older version. Therefore
-authors wait until something else has raised the level of the cluster.
+The author field needs a newer level (command format version), and once a command of that level is in the log, the cluster cannot be
+downgraded. Every write has an author, so the first write after an upgrade would rule out a rollback. Authors are therefore omitted until
+something else has raised the cluster's level.
 """
 
 from __future__ import annotations
@@ -20,22 +21,25 @@ LOOK_S: Final = 1.0
 
 
 class AuthorGate:
-    """``state`` returns the present state."""
+    """Tracks whether the cluster's level permits authors. ``state`` returns the current state."""
 
     def __init__(self, consensus: ConsensusClient, state: Callable[[], CatalogState]) -> None:
         self._consensus = consensus
         self._state = state
 
     def admits(self, author: Author) -> bool:
-        """Whether a command is proposed with this author. A new cluster has no older version to go back to, so the first write of its
-        leader raises the level. Only a leader writes ``serfHealth``, and only when its state is fresh."""
+        """Whether a command is proposed with this author.
+
+        A new cluster has no older version to roll back to, so its leader's first write raises the level. A cluster is new if no node has
+        ``serfHealth`` yet, which only a leader writes, and only when its state is fresh.
+        """
         state = self._state()
         if state.changes.has_authors:
             return True
         return author is LEADER and not state.store.agents
 
     async def run(self) -> None:
-        """Runs until cancelled: asks for the level of the cluster while the applied entries do not show it."""
+        """Polls consensus for the cluster's level for as long as the applied entries do not show it. Runs until cancelled."""
         while True:
             changes = self._state().changes
             if not changes.has_authors:

@@ -1,4 +1,7 @@
-"""The Raft configuration for the catalog's periodic checks. Consensus sends it with the leadership every second."""
+"""Gives the catalog's periodic checks the current Raft configuration without a call to consensus for each.
+
+Consensus already sends the configuration every second, with its leadership report.
+"""
 
 from __future__ import annotations
 
@@ -9,12 +12,12 @@ from rostra.common.role_clients.consensus import Configuration, ConsensusClient
 from rostra.errors import Timeout
 
 SAME_BEAT_S: Final = 0.25
-"""The checks run on the same beat as the reports, so a report may arrive just before them."""
+"""A report of at most this age is current. The checks run on the same timer tick as the reports, so one may arrive just before them."""
 REPORT_S: Final = 1.0
 
 
 class Configurations:
-    """Falls back to a call while no stream delivers configurations."""
+    """The latest reported configuration. Falls back to calling consensus while no stream delivers reports."""
 
     def __init__(self, consensus: ConsensusClient) -> None:
         self._consensus = consensus
@@ -23,14 +26,15 @@ class Configurations:
         self._arrived = asyncio.Event()
 
     def take(self, configuration: Configuration | None) -> None:
-        """Takes a report, or None when the stream has ended."""
+        """Stores a reported configuration, or None when the stream has closed."""
         self._latest = configuration
         self._received_at = asyncio.get_running_loop().time()
         self._arrived.set()
         self._arrived.clear()
 
     async def get_configuration(self, timeout_s: float) -> Configuration:
-        """Returns the report of this beat, or the next one. Raises ``Timeout`` if that is overdue by ``timeout_s``."""
+        """Returns the configuration if it has just been reported, or else waits for the next report. Raises ``Timeout`` if that is
+        ``timeout_s`` late."""
         age_s = asyncio.get_running_loop().time() - self._received_at
         if self._latest is not None and age_s > SAME_BEAT_S:
             try:

@@ -1,4 +1,5 @@
-"""Frees removed keys and replaced states little by little. To free a large catalog at once would hold the event loop for 0.2 s or more."""
+"""Frees removed keys and replaced states incrementally. Freeing a large catalog in one step would block the event loop for 0.2 s or
+more."""
 
 from __future__ import annotations
 
@@ -13,24 +14,26 @@ from rostra.common.loop.time_slices import TimeSlice
 
 OBJECTS_PER_STEP: Final = 64
 LOOK_S: Final = 0.2
-"""Time between two looks at an object that a task still uses. Otherwise that task would free it at once."""
+"""Interval at which an object that a task still uses is checked again. It is held meanwhile, or that task would free it in one step."""
 _UNSHARED: Final = 2
-"""The references to an object that only a list holds: that of the list, and the argument of ``sys.getrefcount``."""
+"""The reference count of an object that only a list holds: one for the list, and one for the argument of ``sys.getrefcount``."""
 
 
 class Discarded:
-    """Records that nobody needs any more."""
+    """A queue of objects that are no longer needed, and that are freed in the background."""
 
     def __init__(self) -> None:
         self._left: list[Iterator[Any]] = []
 
     def add(self, records: Iterable[SortedRecords[Any]]) -> None:
-        """Frees the records in the next turns of the event loop. The caller must not use them afterwards."""
+        """Frees the records in the next iterations of the event loop. The caller must not use them afterwards."""
         self._begin([each.drain() for each in records])
 
     def release(self, *holders: object) -> None:
-        """Frees each object in steps, with all that only it refers to, when nothing else uses it. A reader finds it whole until then.
-        It must not be part of a reference cycle."""
+        """Frees each object in steps, together with everything that only it refers to, once nothing else uses it.
+
+        Until then, a reader still finds the object intact. It must not be part of a reference cycle.
+        """
         for holder in holders:
             if holder is not None:
                 asyncio.get_running_loop().call_soon(self._begin_if_unused, [holder])
@@ -59,7 +62,8 @@ class Discarded:
 
 
 def _dismantle(left: list[object]) -> Iterator[int]:
-    """Drops the objects in steps. Before it drops the last reference to one, it takes over those to its parts, which are freed later."""
+    """Drops the objects in steps. Before it drops the last reference to one, it queues that object's referents, so that they are freed
+    later."""
     while left:
         for _ in range(min(OBJECTS_PER_STEP, len(left))):
             if sys.getrefcount(left[-1]) == _UNSHARED:

@@ -1,9 +1,9 @@
-"""A node is its ID: refuses a write that would give one machine the entry of another (docs/design/catalog.md#node-identity).
+"""Rejects a write that would give one machine the node name or node ID of another (docs/design/catalog.md#node-identity). Pure.
 
-Commands name a node by its name. So a second machine with that name would rewrite the services of the first. And a known ID under a new
-name is a renamed node, so two machines with copies of one data directory would remove each other again and again.
+Commands identify a node by its name, so a second machine with that name would overwrite the first one's services. A known ID with a new
+name counts as a rename, so two machines with copies of one data directory would keep removing each other.
 
-The refusal comes before the log, because every version must apply what is in the log in the same way (see ``state``). This module is pure.
+This is checked before the command enters the log, because every version must apply a log entry in the same way (see ``state``).
 """
 
 from __future__ import annotations
@@ -20,17 +20,20 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import Conflict
 
 UNDECIDED_S: Final = 1.0
-"""The ``retry_after_s`` of a refusal that ends by itself: gossip does not show the other machine alive."""
+"""The ``retry_after_s`` of a rejection that may be temporary, because gossip does not show the other machine alive."""
 
 _LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
 
 Named = Callable[[str], Sequence[Member]]
-"""Returns the LAN members with this name, in any case."""
+"""Returns the LAN members with this name, ignoring case."""
 
 
 class Sender(NamedTuple):
-    """The agent from which a write comes. ``is_sync``: the write is known to state what an agent is, or its member. Agents before 0.3 do
-    not mark such writes, so only the ID is compared for the others, which may be those of a user."""
+    """The agent that a write comes from.
+
+    ``is_sync`` says that the write is known to describe an agent's own node, as reported by that agent or by gossip. Agents older than 0.3
+    do not mark such writes. An unmarked write may come from a user, so only its ID is compared.
+    """
 
     name: str = ""
     id: str = ""
@@ -38,7 +41,7 @@ class Sender(NamedTuple):
 
 
 def refuse_duplicate_id(command: Command, sender: Sender, store: Store, named: Named | None) -> None:
-    """Raises ``Conflict`` if the command takes the name or the ID of another machine. ``named`` is None if gossip cannot be asked."""
+    """Raises ``Conflict`` if the command takes the name or the ID of another machine. ``named`` is None if gossip is unavailable."""
     match command:
         case CommandGroup():
             for part in command.commands:
@@ -50,7 +53,7 @@ def refuse_duplicate_id(command: Command, sender: Sender, store: Store, named: N
         case Registration(node=node) if node.id:
             holder = store.nodes.get(fold(node.name))
             if holder is not None and (holder.name, holder.id, holder.address) == (node.name, node.id, node.address):
-                return  # nearly always
+                return  # the common case
             is_own = sender.is_sync or (node.name, node.id) == (sender.name, sender.id)
             if is_own or not (command.skip_node_update and holder is not None):
                 _require_id(node, store, named, is_sync=sender.is_sync, is_own=is_own)
@@ -59,12 +62,15 @@ def refuse_duplicate_id(command: Command, sender: Sender, store: Store, named: N
         case Deregistration(node=name) if sender.id and name == sender.name and (command.service_id or command.check_id):
             _require_name(name, sender.id, store, named)
         case _:
-            pass  # no other command speaks for a node
+            pass  # no other command claims a node's identity
 
 
 def _require_name(name: str, node_id: str, store: Store, named: Named | None) -> None:
-    """The catalog decides while its node is passing or alive. Otherwise gossip does, which keeps the name of a failed member for a
-    while."""
+    """Raises ``Conflict`` if the name belongs to a machine with another ID.
+
+    The node in the catalog keeps the name while it is passing or alive. Otherwise gossip decides, which reserves a failed member's name for
+    a while.
+    """
     holder, node_id = store.nodes.get(fold(name)), fold(node_id)
     if holder is not None and fold(holder.id) == node_id:
         return
@@ -80,8 +86,11 @@ def _require_name(name: str, node_id: str, store: Store, named: Named | None) ->
 
 
 def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool, is_own: bool) -> None:
-    """A node keeps its ID while gossip shows it alive. Users may give it another address, but no other name: even another letter
-    case removes its services and sessions. ``is_own``: the write is from the agent that ``node`` describes."""
+    """Raises ``Conflict`` if the ID belongs to another node that gossip shows alive.
+
+    Users may give a node another address, but not another name: even a change of case removes its services and sessions. ``is_own`` says
+    that the write comes from the agent that ``node`` describes.
+    """
     holder = store.node_with_id(node.id)
     if holder is None or (not is_sync and holder.name == node.name):
         return
@@ -100,8 +109,11 @@ def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool,
 
 
 def _is_renamed(former: Member, node: Node, named: Named, *, is_own: bool) -> bool:
-    """Whether the same agent was restarted under a new name, before gossip noticed that the old member is gone. It then has the same
-    address, and a second agent at this address would have another port. The later run has the higher incarnation."""
+    """Whether the same agent was restarted under a new name before gossip noticed that the old member is gone.
+
+    It then has the same address and port, whereas a second agent on that host would have another port. The later run has the higher
+    incarnation.
+    """
     if not same_host(former.address, node.address):
         return False
     now = next((each for each in named(node.name) if _stands_for(each, node) and each.status in _LIVING), None)

@@ -1,7 +1,10 @@
-"""Keeps a runner's result when an unchanged check is registered again. Pure.
+"""Preserves a check's result when the check is registered again unchanged. Pure.
 
-The command is changed before it is proposed, so servers of every version apply the same. If this server's state is behind, the command
-brings back an older status. The runner then runs the check at once.
+This concerns checks that a runner executes: an agent that runs checks for external nodes. Without it, each registration would reset the
+check to critical.
+
+The command is changed before it is proposed, so servers of every version apply the same thing. If this server's state is behind, the
+command brings back an older status, and the runner then runs the check again immediately.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from rostra.common.model.runners import RUNNER_SERVICE, is_marked_external
 
 
 def with_kept_results(registration: Registration, store: Store) -> Registration:
-    """Returns the registration with the present status and output in each check that a runner runs, and that brings no result."""
+    """Returns the registration with the current status and output filled into each check that has a runner and no result of its own."""
     key = fold(registration.node.name)
     node = store.nodes.get(key) if registration.skip_node_update else registration.node
     if node is None or not is_marked_external(node) or not store.has_instances(RUNNER_SERVICE):

@@ -1,4 +1,5 @@
-"""Follows which server leads, as reported by consensus. Decides how long requests wait for a leader."""
+"""Tracks which server is the leader, as reported by consensus, and how fresh this server's state is. Decides how long requests wait for a
+leader."""
 
 from __future__ import annotations
 
@@ -40,7 +41,7 @@ class LeadershipWatch:
         self._listeners: set[Callable[[], None]] = set()
 
     async def run(self) -> None:
-        """Runs until cancelled: follows consensus, again after each break."""
+        """Follows the reports of consensus, reconnecting after each failure. Runs until cancelled."""
         backoff = BackOff(self._rng)
         while True:
             try:
@@ -59,7 +60,7 @@ class LeadershipWatch:
         return self.current.commit_index if self._heard else None
 
     def contact(self, applied_index: int) -> Contact:
-        """How fresh this server is now."""
+        """Returns the heartbeat (``Contact``) with which this server reports to a hub how fresh its state is."""
         current = self.current
         elapsed_ms = 0 if current.is_leader else round((self._clock() - self._heard_at) * 1000)
         age_ms: float = current.last_contact_ms + elapsed_ms
@@ -74,7 +75,8 @@ class LeadershipWatch:
         )
 
     async def report_catching_up(self, report: Callable[[], None]) -> None:
-        """Runs until cancelled: calls ``report`` when the state has caught up with a new leader. Its age falls only then."""
+        """Calls ``report`` whenever the state has caught up with a new leader, because only then does its age drop. Runs until
+        cancelled."""
         changed = asyncio.Event()
         forget = self.listen(changed.set)
         try:
@@ -90,8 +92,10 @@ class LeadershipWatch:
             forget()
 
     def patience_s(self, hold_s: float) -> float:
-        """How long a request should wait for a leader: the hold time, less the time that there has been no leader. So requests fail at once
-        after a long outage."""
+        """Returns how long a request should wait for a leader: ``hold_s`` minus the time for which there has been none.
+
+        Requests therefore fail immediately during a long outage.
+        """
         if self._leaderless_since is None or self.current.needs_no_leader:
             return hold_s
         return max(0.0, self._leaderless_since + hold_s - self._clock())

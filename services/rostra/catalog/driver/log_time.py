@@ -1,4 +1,8 @@
-"""Looks after the time and the date of the log while nothing is written (docs/design/consensus.md#time)."""
+"""Keeps the log's time and date current while nothing is written (docs/design/consensus.md#time).
+
+Each entry carries a monotonic time, which measures durations such as lock delays, and a wall-clock date. Both advance only when an entry is
+written.
+"""
 
 from __future__ import annotations
 
@@ -21,15 +25,19 @@ from rostra.errors import RostraError
 LOOK_S: Final = 1.0
 STEP_S: Final = 1.0
 LOOKS_AHEAD: Final = 5
-"""``log_ahead`` begins after this many looks in a row. A leader corrects the date in less."""
+"""The problem ``log_ahead`` is reported after this many consecutive ticks. A leader corrects the date sooner."""
 
 
 class LogTimeKeeper:
-    """Reports ``log_ahead``. On the leader, writes an empty command in two cases. If the log is dated ahead, consensus then reads the wall
-    clock. If a lock delay is over, the log then shows that; otherwise the delay would begin again after a restart. Any server
-    writes one if its state ``needs_alignment``.
+    """Reports the problem ``log_ahead`` if the log's date is in the future, and writes an empty command in three cases:
 
-    ``on_step`` is called after the wall clock was set, since timers for dates are wrong then. An observer has no ``writes``."""
+    - On the leader, if the date is in the future. Consensus then reads the wall clock again.
+    - On the leader, if a lock delay has expired. The log then records that; otherwise the delay would start again after a restart.
+    - On any server, if its state ``needs_alignment``.
+
+    ``on_step`` is called after the wall clock has jumped, which invalidates timers that are set for a date. ``writes`` is None for an
+    observer, a catalog that only follows the log.
+    """
 
     def __init__(
         self, driver: CatalogDriver, leadership: LeadershipWatch, writes: CommandWriter | None, on_step: Callable[[], None]
@@ -55,7 +63,7 @@ class LogTimeKeeper:
                 self._compare_date()
                 is_over = 0 < state.store.keys.locks.next_end_ns <= state.time_ns + (clock() - seen_at) * 1e9
                 if self._writes is not None and current.is_leader and (is_over or self._looks_ahead):
-                    with contextlib.suppress(RostraError):  # the next look tries again
+                    with contextlib.suppress(RostraError):  # the next tick tries again
                         await self._writes.write(CommandGroup(()), only_in_term=current.term)
                 if self._writes is not None and self._driver.caught_up and self._driver.state.needs_alignment:
                     with contextlib.suppress(RostraError):

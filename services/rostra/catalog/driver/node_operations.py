@@ -1,7 +1,8 @@
-"""Makes the writes of a transaction find a node by its name, as single writes do. Pure.
+"""Rewrites a transaction before it is proposed, so that its writes find a node by its name, as single writes do. Pure.
 
-The state machine prefers the ID, and must go on doing so for existing logs. So a deletion is proposed without its ID. A ``cas`` must store
-its ID, and gets ``name_first`` instead, which needs command level 8.
+The state machine prefers the ID, and must continue to do so for existing logs. A deletion is therefore proposed without its ID. A ``cas``
+must store its ID, so it gets the flag ``name_first`` instead. That flag needs command level 8, a format version that older servers do not
+support.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from rostra.common.model.keys import CatalogVerb, NodeOperation, Transaction
 
 
 def with_nodes_by_name(transaction: Transaction, store: Store) -> Transaction:
-    """Returns a client's transaction as it is authorized and proposed. Its effect is the same if ``store`` is outdated."""
+    """Returns a client's transaction as it is authorized and proposed. Its effect is the same even if ``store`` is outdated."""
 
     def by_name(operation: NodeOperation) -> NodeOperation:
         verb, node = operation.verb, operation.node
@@ -29,7 +30,8 @@ def with_nodes_by_name(transaction: Transaction, store: Store) -> Transaction:
 
 
 def without_name_first(command: Command, store: Store) -> Command:
-    """Returns the command for servers below level 8. An operation keeps ``name_first`` if it would now find another node without it."""
+    """Returns the command without ``name_first``, for servers below level 8. An operation keeps the flag if it would otherwise find another
+    node."""
 
     def older(operation: NodeOperation) -> NodeOperation:
         by_id = replace(operation, name_first=False)
@@ -39,7 +41,8 @@ def without_name_first(command: Command, store: Store) -> Command:
 
 
 def _is_plain_update(operation: NodeOperation, store: Store) -> bool:
-    """Whether name and ID belong to one node, and any later change of it fails the comparison. Such a write must not raise the level."""
+    """Whether the name and ID belong to the same node, and any later change to it would fail the ``cas``. Such a write needs no
+    ``name_first``, and must not raise the level."""
     node, stored = operation.node, store.nodes.get(fold(operation.node.name))
     return stored is not None and fold(stored.id) == fold(node.id) and 0 < node.modify_index <= stored.modify_index
 

@@ -1,7 +1,9 @@
-"""Waits until the state is fresh enough for a read. Reads share read rounds to consensus (docs/architecture.md, "A read").
+"""Waits until the state is fresh enough for a read (docs/architecture.md, "A read").
 
-A round serves exactly the reads that arrived before it was sent: the batch is closed first, then the round is sent. For each consistency,
-one round is in flight while the next batch fills. So the rate of rounds depends on the latency of consensus, not on the rate of reads.
+A read round requests the current read index from consensus; the read then waits until that index is applied. Concurrent reads share a
+round. A round serves exactly the reads that arrived before it was sent: the batch is closed first, then the round is sent. For each
+consistency mode, one round is in flight while the next batch fills. The rate of rounds therefore depends on the latency of consensus, not
+on the rate of reads.
 """
 
 from __future__ import annotations
@@ -24,25 +26,26 @@ from rostra.views.applied_index import AppliedIndex
 ASK_AGAIN_S: Final = 0.02
 """Pause after a failed round."""
 LOOK_S: Final = 0.5
-"""While reads wait, consensus is asked at this interval whether its disk is full or hangs."""
+"""While reads wait, consensus is polled at this interval to find out whether its disk is full or hangs."""
 NO_CONSENSUS: Final = "the catalog cannot reach the consensus role of its server"
 DISK_PROBLEMS: Final = {
     "disk_full": "the disk of the server is full",
     "disk_hangs": "the disk of the server does not complete a write to the log",
 }
-"""By the key that consensus then has in its ``stats``."""
+"""Error messages, by the key that consensus sets in its ``stats``."""
 
 _ROUNDS: Final = (Consistency.DEFAULT, Consistency.CONSISTENT)
 
 
 def catching_up(applied_index: int, read_index: int) -> str:
-    """Says how far a server has got. Without a state it has nothing to count from, because a log need not begin at 1."""
+    """Returns a message that says how far the server has caught up. Before the state is loaded it has no figures, because a log need not
+    start at 1."""
     progress = f"it has applied {applied_index} of {read_index} entries" if applied_index else "it has not loaded the state yet"
     return f"the server is still catching up with the leader: {progress}"
 
 
 class _Batches:
-    """The reads of one consistency: ``sent`` wait for the round in flight, ``filling`` for the next one."""
+    """The waiting reads of one consistency mode. Those in ``sent`` wait for the round in flight, those in ``filling`` for the next one."""
 
     __slots__ = ("filling", "number", "sent")
 
@@ -53,7 +56,11 @@ class _Batches:
 
 
 class ReadRounds:
-    """The read rounds of this catalog. ``patience_s`` returns how long to wait for a leader, given the hold time."""
+    """The read rounds of this catalog.
+
+    ``hold_s`` is the longest that a read waits for a leader, and ``patience_s`` returns how much of that is left. ``read_hint`` returns a
+    read index that a consensus process on this host has published, if there is one.
+    """
 
     def __init__(
         self,
@@ -79,12 +86,15 @@ class ReadRounds:
         self._look_at_disk = asyncio.Event()
         self._read_hint = read_hint
         self.consensus_process = ""
-        """The process that answers the rounds. ``read_hint`` takes it, because only its hint counts."""
+        """The ID of the consensus process that serves the rounds. It is passed to ``read_hint``, because only that process's hint is
+        valid."""
 
     async def wait_until_fresh(self, consistency: Consistency, timeout_s: float | None = None, read_index: int | None = None) -> int:
-        """Waits until the state is fresh enough, and returns an index that it has reached. A stale read does not wait. Raises ``failure()``
-        after ``timeout_s`` (default and maximum: the hold time). ``read_index``: the result of ``local_read_index``, if the caller has it
-        already."""
+        """Waits until the state is fresh enough, and returns an index that it has reached. A stale read does not wait.
+
+        Raises ``failure()`` after ``timeout_s``, whose default and maximum is ``hold_s``. ``read_index`` is the result of
+        ``local_read_index``, if the caller already has it.
+        """
         if consistency is Consistency.STALE:
             return self._applied.index
         limit_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
@@ -102,13 +112,13 @@ class ReadRounds:
         return index
 
     def failure(self) -> NoLeader:
-        """The error for a read that this server cannot make fresh now. It names the cause."""
+        """Returns the error, with its cause, for a read that this server cannot make fresh now."""
         if hindrance := self.hindrance():
             return NotServed(hindrance)
         return NotServed("the leader did not answer in time") if self._knows_leader() else NoLeader()
 
     def hindrance(self) -> str:
-        """Why reads wait, if the cause is in this server; else empty."""
+        """Returns why reads are waiting if the cause is in this server, otherwise an empty string."""
         if self._is_cut_off:
             return NO_CONSENSUS
         if self._disk_problem:
@@ -121,14 +131,14 @@ class ReadRounds:
         return self._patience_s(self._hold_s) >= self._hold_s
 
     def fresh_index_now(self, consistency: Consistency) -> int:
-        """The result of ``wait_until_fresh`` if it would not have to wait; else 0."""
+        """Returns what ``wait_until_fresh`` would return, or 0 if that would have to wait."""
         if consistency is Consistency.STALE:
             return self._applied.index
         index = self.local_read_index(consistency)
         return index if index <= self._applied.index else 0
 
     def local_read_index(self, consistency: Consistency) -> int:
-        """The read index from consensus on this host, if a lease or grant covers it; else 0. This saves a round."""
+        """Returns the read index without a round, if consensus on this host has a lease or grant that covers it. Otherwise returns 0."""
         if consistency not in self._batches:
             return 0
         if consistency is Consistency.DEFAULT and (mark := self._read_hint(self.consensus_process)):
@@ -136,7 +146,7 @@ class ReadRounds:
         return self._consensus.read_index_at_once(consistency)
 
     async def run(self) -> None:
-        """Runs until cancelled: keeps a stream to consensus open, and sends the rounds on it."""
+        """Keeps a stream to consensus open, and sends the rounds on it. Runs until cancelled."""
         backoff = BackOff(self._rng)
         while True:
             try:
@@ -197,7 +207,7 @@ class ReadRounds:
                 elif isinstance(result.error, NoLeader):
                     future.set_exception(NoLeader())
                 else:
-                    batches.filling.append(future)  # this server could not tell: ask again until the read times out
+                    batches.filling.append(future)  # this server could not determine the index: retry until the read times out
             if result.error is None:
                 self._asked.set()
             else:

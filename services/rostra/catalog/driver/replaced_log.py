@@ -1,7 +1,7 @@
-"""Finds out whether consensus still has the log that a state was made of.
+"""Determines whether consensus still has the log from which the catalog's state was built.
 
-A catalog in a process of its own outlives its consensus role, which may return with an older copy of the log. Consensus compares only index
-and term, and the same ones can name another entry then. So the catalog asks for its last entry once more, and compares its time too.
+A catalog in its own process outlives its consensus role, which may restart with an older copy of the log. Consensus compares only index and
+term, and these can then refer to a different entry. The catalog therefore requests its last entry again, and also compares its timestamp.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from rostra.errors import NotReady
 from rostra.version import COMMAND_LEVEL
 
 RESPONSE_S: Final = 0.5
-"""How long consensus may take for the entry, and for the leader's index. It must be well below the time after which a leader without a
-catalog hands over."""
+"""Timeout for fetching the entry, and the leader's index. It must be well below the time after which a leader without a catalog transfers
+its leadership."""
 
 
 async def is_log_replaced(consensus: ConsensusClient, cluster_id: str, state: CatalogState) -> bool:
@@ -40,7 +40,7 @@ async def is_log_replaced(consensus: ConsensusClient, cluster_id: str, state: Ca
 
 
 async def _last_entry_again(consensus: ConsensusClient, cluster_id: str, state: CatalogState) -> AttachEvent | None:
-    """What consensus sends to a state that lacks the last entry. None if it has committed no entry with that index."""
+    """Requests the state's last entry again, and returns what consensus sends. None if it has committed no entry with that index."""
     stream = consensus.attach(
         cluster_id=cluster_id, applied_index=state.log_index - 1, applied_term=state.term_before, command_level=COMMAND_LEVEL
     )

@@ -1,4 +1,4 @@
-"""Builds the state of a log once, without a catalog role. Nothing is published."""
+"""Builds the catalog's state from a log once, for a server whose catalog role has not started. Nothing is published to watchers."""
 
 from __future__ import annotations
 
@@ -13,14 +13,15 @@ from rostra.errors import BadRequest, Unsupported
 
 
 class Replayed(NamedTuple):
-    """``is_empty``: the log never had a command."""
+    """The result of a replay. ``is_empty`` says that the log has never contained a command."""
 
     state: CatalogState
     is_empty: bool
 
 
 async def replay(events: AsyncIterable[AttachEvent]) -> Replayed:
-    """Raises ``Conflict`` for a corrupt snapshot, and ``Unsupported`` for a command of a later version."""
+    """Applies the snapshot and the entries in ``events``. Raises ``Conflict`` for a corrupt snapshot, and ``Unsupported`` for a command of
+    a later version."""
     state, loader, has_commands = CatalogState(), Loader(), False
     async for event in events:
         match event:
@@ -37,7 +38,7 @@ async def replay(events: AsyncIterable[AttachEvent]) -> Replayed:
                     _apply(state, entry)
                     has_commands |= bool(entry.data)
             case _:
-                pass  # nobody waits for a snapshot of this state
+                pass  # requests for a snapshot are ignored
     return Replayed(state, is_empty=not has_commands)
 
 

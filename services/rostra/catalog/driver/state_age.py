@@ -1,7 +1,7 @@
 """Measures the age of the state: the time since it was last known to have every committed entry (docs/design/failover.md). Pure.
 
-Heartbeats alone do not show that, because they continue while a disk is full or the catalog lags. So each report of consensus names the
-index that the leader had committed at the last contact, and that contact counts only when the state has applied the index.
+Raft heartbeats alone do not show that, because they continue while a disk is full or the catalog lags. Each periodic report from consensus
+therefore names the index that the leader had committed at the last contact. That contact counts only once the state has applied that index.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from msgspec import Struct
 REPORT_S: Final = 1.0
 """Consensus sends a report at least this often."""
 MAX_PENDING: Final = 64
-"""Most reports that wait for the state. A further one replaces the newest, which can only overstate the age."""
+"""Maximum number of reports whose index is not applied yet. A further one replaces the newest, which can only overstate the age."""
 
 
 class _Report(Struct, frozen=True):
@@ -27,7 +27,7 @@ class _Report(Struct, frozen=True):
 
 
 class StateAge:
-    """``is_remote``: consensus is another process, so one of the two can stop while the other one runs."""
+    """Tracks the age. ``is_remote`` says that consensus runs in another process, so that either one can stall while the other runs."""
 
     def __init__(self, *, is_remote: bool) -> None:
         self._is_remote = is_remote
@@ -41,7 +41,7 @@ class StateAge:
         """When the last report was sent, as far as that is known."""
 
     def reported(self, needed_index: int, last_contact_s: float, applied_index: int, now: float) -> None:
-        """Takes a report of consensus."""
+        """Records a report from consensus."""
         self._settle(applied_index)
         self._sent_at = min(now, self._sent_at + REPORT_S) if self._may_have_queued(now) else now
         self._read_at = now
@@ -51,11 +51,12 @@ class StateAge:
         self._pending.append(_Report(needed_index, self._sent_at - last_contact_s, pending_since))
 
     def stream_ended(self) -> None:
-        """Takes note that the next report comes on a new stream."""
+        """Records that the next report will arrive on a new stream."""
         self._read_at = None
 
     def age_s(self, applied_index: int, now: float, *, leads: bool) -> float:
-        """Returns the age; infinity if it is unknown. A leader's is 0 while it applies each reported index before the next report."""
+        """Returns the age, or infinity if it is unknown. On the leader it is 0, as long as each reported index is applied before the next
+        report."""
         self._settle(applied_index)
         is_late = bool(self._pending) and now - self._pending[0].pending_since > REPORT_S
         is_silent = self._is_remote and now - self._sent_at > 2 * REPORT_S
@@ -64,7 +65,8 @@ class StateAge:
         return now - self._reached.contact_at if applied_index >= self._reached.index else math.inf
 
     def _may_have_queued(self, now: float) -> bool:
-        """After a pause of this process, the reports of that time arrive together. They must not count as new."""
+        """Whether this report may have waited in a queue. After this process was paused, the reports of that time arrive together, and must
+        not count as new."""
         return self._is_remote and self._read_at is not None and not REPORT_S / 2 <= now - self._read_at <= 2 * REPORT_S
 
     def _settle(self, applied_index: int) -> None:

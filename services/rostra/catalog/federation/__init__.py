@@ -2,6 +2,6 @@
 
 ``datacenters``        lists the datacenters, and forwards requests to their servers
 ``datacenter_route``   chooses the server of one datacenter
-``link_route``         the route to a linked cluster, which gives responses the name of the link
+``link_route``         the route to a linked cluster, which translates between the link's name and the remote datacenter's
 ``datacenter_health``  measures the routes
 """

@@ -1,4 +1,4 @@
-"""Measures the routes to other datacenters, for the metrics and the warning ``datacenter_unreachable``."""
+"""Exports the health of the routes (connections) to other datacenters as metrics, and supplies the warning ``datacenter_unreachable``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _ROUND_TRIP = Gauge(
 
 
 class DatacenterMonitor:
-    """Reads what the routes know already, and sends nothing."""
+    """Reads the health that the routes already track, and sends nothing itself."""
 
     def __init__(self, router: DatacenterRouter) -> None:
         self._router = router

@@ -1,7 +1,8 @@
-"""Chooses the server of another datacenter to which this catalog forwards (docs/design/failover.md#between-datacenters).
+"""Chooses the server of another datacenter to which this catalog forwards requests (docs/design/failover.md#between-datacenters).
 
-A *route* is a Watch stream without topics. Its reports and barriers show whether that server is up to date, and ``Failover`` decides as it
-does for a hub. All that is forwarded goes to the route's server, and ends when the route leaves it. The callers then ask again.
+A *route* keeps a Watch stream without topics open to that server. The server's heartbeats (``Contact`` reports) and the route's periodic
+read barriers show whether it is up to date, and ``Failover`` decides when to switch servers, as it does for a hub. All forwarded calls go
+to the route's server, and are aborted when the route switches. Their callers then retry.
 """
 
 from __future__ import annotations
@@ -33,17 +34,18 @@ from rostra.views.failover.upstreams import Upstream
 from rostra.views.limits import HubLimits
 
 LIMITS: Final = HubLimits(election_s=2.0)
-"""Less than for a hub: a barrier may come a second after the fault, and the callers have to ask again after the move."""
+"""The election timeout is shorter than a hub's: a barrier may be sent up to a second after the fault, and callers must retry after the
+switch."""
 BARRIER_S: Final = 1.0
-"""Pause between two barriers. Reports alone would not show a server whose log hangs."""
+"""Time between two barriers. Heartbeats alone would not reveal a server whose log hangs."""
 UNUSED_S: Final = 60.0
-"""A route is unused after this time without a call. It then closes, unless it is kept."""
+"""A route is unused after this time without a call. It then closes, unless ``is_kept`` is set."""
 UNUSED_BARRIER_S: Final = 5.0
 """Pause between two barriers of an unused route."""
 OPENING_S: Final = 3.0
 """Time that a new route may take for TCP, TLS, its Hello and its first barrier."""
 CALLS_PER_CHANNEL: Final = 900
-"""A server accepts 1000 calls on one connection, and lets further ones wait."""
+"""A server accepts 1000 calls on one connection, and queues further ones."""
 _LOOK_S: Final = 0.02
 
 
@@ -54,14 +56,16 @@ class _Channel(Struct, eq=False):
 
 
 class DatacenterRoute:
-    """The route to one datacenter. ``connect`` makes a channel to one of its servers. It is the ``Upstreams`` and the ``Watcher`` of its
-    ``FailoverDriver``."""
+    """The route to one datacenter. ``connect`` opens a channel to one of its servers.
+
+    The route implements both interfaces that its ``FailoverDriver`` needs: ``Upstreams`` and ``Watcher``.
+    """
 
     def __init__(self, identity: Identity, datacenter: str, connect: Callable[[str], aio.Channel], rng: random.Random) -> None:
         self.is_closed = False
-        """Whether it takes no more calls."""
+        """Whether the route accepts no more calls."""
         self.is_kept = False
-        """Whether it stays open while it is unused."""
+        """Whether the route stays open while it is unused."""
         self._identity = identity
         self._datacenter = datacenter
         self._connect = connect
@@ -72,17 +76,16 @@ class DatacenterRoute:
         self._upstreams: Sequence[Upstream] = ()
         """The servers that are alive in the WAN pool."""
         self._channels: dict[str, list[_Channel]] = {}
-        """By address. The first one also has the route's own stream."""
+        """The channels to each server, by address. The first also carries the route's own stream."""
         self._connections: dict[str, Connection] = {}
-        """By address: the calls that end when the route leaves that server."""
+        """For each server address, the handle that aborts the forwarded calls when the route leaves that server."""
         self._numbers = itertools.count(1)
-        """The numbers of barriers."""
         self._used_at = -math.inf
         """When a call or a request on a stream was last seen."""
         self._used = asyncio.Event()
-        """Ends the long pause of an unused route."""
+        """Set to cut the long pause of an unused route short."""
         self._is_idle = False
-        """Whether the server was told that it may report less often."""
+        """Whether the server has been notified that it may send heartbeats less often."""
         self._created_at = self._clock()
         self.due_at = self._created_at
         """When the barrier after the last confirmed one is due. An outage counts from this time."""
@@ -91,7 +94,7 @@ class DatacenterRoute:
         self._sent_at = 0.0
         """When the last barrier was sent to the chosen server."""
         self._unconfirmed_at = math.inf
-        """Since when a barrier is unanswered; infinite if none is."""
+        """When the oldest unconfirmed barrier was sent, or infinity if there is none."""
 
     @property
     def server(self) -> str:
@@ -100,16 +103,16 @@ class DatacenterRoute:
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether the leader there has just confirmed that the chosen server is up to date."""
+        """Whether the remote leader has just confirmed that the chosen server is up to date."""
         return self._driver.connection is not None and self._clock() < self._unconfirmed_at + LIMITS.election_s
 
     @property
     def round_trip_s(self) -> float:
-        """The shortest recent barrier, because a longer one has also waited for the leader. 0 before the first one."""
+        """The duration of the fastest recent barrier, because slower ones also waited for the leader. 0 before the first barrier."""
         return min(self._round_trips, default=0.0)
 
     def health(self) -> DatacenterHealth:
-        """The datacenter is up while its leader confirms the barriers."""
+        """Returns the datacenter's health. It is up while its leader confirms the barriers."""
         if not self._upstreams:
             return DatacenterHealth("none of its servers is known to be alive")
         if self._driver.connection is None:
@@ -124,7 +127,7 @@ class DatacenterRoute:
             await asyncio.sleep(_LOOK_S)
 
     def take(self, addresses: Sequence[str]) -> None:
-        """Takes the living servers. Raises the error of ``connect``."""
+        """Sets the addresses of the living servers. Errors from ``connect`` propagate."""
         for address in addresses:
             if address not in self._channels:
                 self._channels[address] = [_Channel(self._connect(address))]
@@ -132,8 +135,10 @@ class DatacenterRoute:
 
     @contextlib.asynccontextmanager
     async def chosen(self) -> AsyncIterator[tuple[Connection, aio.Channel]]:
-        """The server for one call, and a channel to it. Waits while the other servers are tried. If none takes a Watch stream, any is
-        used: it may still answer this call, or says why not. Raises ``NoPath``."""
+        """Yields the server for one call, and a channel to it. Waits while a failover is in progress. Raises ``NoPath``.
+
+        If no server accepts a Watch stream, a random one is used: it may still serve this call, or return an error that says why not.
+        """
         failover = self._failover
         while failover.state is not State.STAYING and not failover.is_exhausted and not self.is_closed:
             self._note_use()
@@ -148,7 +153,7 @@ class DatacenterRoute:
 
     @contextlib.contextmanager
     def channel_to(self, address: str) -> Iterator[aio.Channel]:
-        """A channel with room for one more call. Raises ``NoPath`` if the server is gone."""
+        """Yields a channel with room for one more call. Raises ``NoPath`` if the server is gone."""
         channels = self._channels.get(address)
         if channels is None:
             raise NoPath
@@ -176,7 +181,7 @@ class DatacenterRoute:
         self._used.set()
 
     def translate_request(self, request: Any) -> Any:
-        """Returns the request as the other side expects it. Only a link can have another name there."""
+        """Returns the request as the remote side expects it. Only a linked cluster, whose name may differ there, needs a translation."""
         return request
 
     def translate_response(self, response: Any) -> Any:
@@ -191,7 +196,7 @@ class DatacenterRoute:
             await self.close()
 
     async def close(self) -> None:
-        """Ends all calls."""
+        """Closes the route and aborts all calls."""
         self.is_closed, self._upstreams = True, ()
         await self._close_channels(but=set())
 
@@ -199,7 +204,7 @@ class DatacenterRoute:
         """Closes the channels to servers that are gone. Returns when the route is neither used nor kept."""
         while not self.is_closed:
             await self._close_channels(but={self.server, *self._failover.attempts, *(each.address for each in self._upstreams)})
-            if not self._upstreams and self._driver.connection is None:  # its callers ask again, and learn that there is no path
+            if not self._upstreams and self._driver.connection is None:  # its callers retry, and learn that there is no path
                 self._leave(self.server, Reason.SILENT)
             await asyncio.sleep(self._pause_s())
             self.is_closed |= self._is_unused() and not self.is_kept
@@ -236,7 +241,10 @@ class DatacenterRoute:
     # Watcher
 
     def demand(self, now: float) -> Demand:
-        """A move ends all forwarded streams. So the route makes none by choice, and is in a hurry only once it has a doubt."""
+        """Describes to ``Failover`` how urgently the route needs a server.
+
+        A switch aborts all forwarded streams, so the route never switches voluntarily, and is urgent only once it suspects its server.
+        """
         waits = self._failover.state is not State.STAYING
         lacks_server = not self.server or (waits and self._failover.reason is Reason.SILENT)
         return Demand(is_idle=self._is_unused() and not lacks_server, waits=waits, oldest_at=self._unconfirmed_at, may_choose=False)
@@ -245,10 +253,13 @@ class DatacenterRoute:
         return CatalogStreamClient(upstream.channel, self._identity, "catalog", self._datacenter).watch()
 
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
-        """Every server fits: the route reads nothing from it."""
+        """Accepts every server, because the route reads no data from it."""
 
     async def first_report(self, stream: WatchStream) -> Contact:
-        """A report that shows a leader counts only after a barrier: a leader whose consensus hangs goes on reporting that it leads."""
+        """Returns the server's first heartbeat.
+
+        One that shows a leader counts only after a barrier succeeds, because a leader whose consensus hangs keeps reporting that it leads.
+        """
         report = await receive_report(stream)
         if not report.known_leader or report.hindrance:
             return report
@@ -262,7 +273,7 @@ class DatacenterRoute:
         return report
 
     def connection_changed(self) -> None:
-        """Calls stay with a silent server while there is no better one, so they survive a short break of the network."""
+        """Does nothing: calls stay on a silent server while there is no better one, so that they survive a short network outage."""
 
     async def serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
         for address in self._connections.keys() - {upstream.address}:
@@ -284,7 +295,7 @@ class DatacenterRoute:
         return BarrierRequest(next(self._numbers), Consistency.DEFAULT, LIMITS.election_s)
 
     def _pace(self) -> list[Pace]:
-        """Returns the request for another report interval, if one is due."""
+        """Returns a message that changes the heartbeat interval if the route has become idle or active, otherwise nothing."""
         was_idle, self._is_idle = self._is_idle, self._is_unused()
         if self._is_idle == was_idle:
             return []

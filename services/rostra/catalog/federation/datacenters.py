@@ -1,5 +1,8 @@
-"""Forwards requests for other datacenters to one of their servers. The WAN pool shows which datacenters and servers there are.
-Links add further ones. ``datacenter_route`` chooses the server.
+"""Forwards requests for other datacenters to one of their servers.
+
+The WAN gossip pool shows which datacenters and servers exist. Links, which are read-only connections to other clusters, add further ones.
+Each has a route (``datacenter_route``), which chooses the server and switches to another when that fails. Servicers use the decorators at
+the end of this module.
 
 https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 """
@@ -37,12 +40,12 @@ from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 
 SERVERS_ASKED: Final = 3
-"""Most servers of a datacenter that are asked the same."""
+"""Maximum number of servers in a datacenter to which the same read is sent."""
 NO_POOL_S: Final = 5.0
-"""Pause before gossip without a WAN pool is asked again."""
+"""Delay before gossip is queried again if it has no WAN pool."""
 
 ConnectElsewhere = Callable[[str, str], aio.Channel]
-"""Makes a channel to a server from its HOST:PORT and its datacenter."""
+"""Opens a channel to a server, given its HOST:PORT and its datacenter."""
 
 Stub = Callable[[aio.Channel], Any]
 """A generated stub class."""
@@ -53,14 +56,14 @@ T = TypeVar("T")
 
 
 class CallKind(enum.Enum):
-    """What becomes of a forwarded call when the route leaves its server."""
+    """What happens to a forwarded call when its route switches to another server."""
 
     REPEATABLE = enum.auto()
-    """It ends with ``Unavailable``, and its caller asks again."""
+    """The call fails with ``Unavailable``, and its caller retries."""
     WRITE = enum.auto()
-    """It ends with ``UnknownOutcome``. Only a caller with a request ID asks again."""
+    """The call fails with ``UnknownOutcome``. Only a caller with a request ID retries."""
     BACKUP = enum.auto()
-    """It stays. A large backup can fill the network or the server, and so cause the move itself."""
+    """The call continues. A large backup can saturate the network or the server, and so be the cause of the switch."""
 
 
 def nowhere(address: str, datacenter: str) -> aio.Channel:
@@ -87,13 +90,13 @@ class DatacenterRouter:
         self._connect = connect
         self._rng = rng
         self._routes: dict[str, DatacenterRoute] = {}
-        """By the name of the datacenter, in lower case."""
+        """The routes, by lowercase datacenter name."""
         self._new_routes: asyncio.Queue[DatacenterRoute] = asyncio.Queue()
-        """Those that do not run yet: at most one for each datacenter."""
+        """The routes that have not been started yet, at most one per datacenter."""
         self._links: dict[str, LinkRoute] = {}
-        """By name. A link hides a WAN datacenter of the same name."""
+        """The routes of the links, by name. A link shadows a WAN datacenter of the same name."""
         self._wan: Sequence[Datacenter] = ()
-        """Empty until gossip has responded."""
+        """The WAN datacenters. Empty until gossip has responded."""
         self._told: Sequence[Datacenter] = ()
         self._tell: Callable[[Sequence[Datacenter]], None] | None = None
 
@@ -110,14 +113,17 @@ class DatacenterRouter:
         return datacenter.lower() in self._links
 
     def is_refused(self, datacenter: str) -> bool:
-        """Whether it is a link that its provider has revoked."""
+        """Whether ``datacenter`` is a link that the other cluster, its provider, has revoked."""
         return self.is_link(datacenter) and self._links[datacenter.lower()].link.state is LinkState.REFUSED
 
     def take_links(self, links: Sequence[OutgoingLink], connect: Callable[[OutgoingLink, str], aio.Channel]) -> None:
-        """Keeps a route for each of these links, and ends the calls of all others. ``connect`` makes a filtered channel to an address."""
+        """Keeps a route for each of these links, and aborts the calls of all other links.
+
+        ``connect`` opens a channel to an address that authorizes and filters the link's calls.
+        """
         former, self._links = self._links, {}
         for link in links:
-            if not self.is_remote(link.name):  # a backup was restored under the name of one of its links
+            if not self.is_remote(link.name):  # this datacenter was restored from a backup that has a link with its name
                 continue
             old = former.get(link.name)
             if old is not None and old.fits(link):
@@ -134,7 +140,7 @@ class DatacenterRouter:
         self._announce()
 
     async def list(self) -> Sequence[Datacenter]:
-        """The WAN datacenters and then the links, each nearest first."""
+        """Returns the WAN datacenters and then the links, each sorted by distance."""
         wan = await self._list_wan()
         return self._with_links(wan, sorted(self._links.values(), key=lambda route: route.health().round_trip_s or math.inf))
 
@@ -151,7 +157,7 @@ class DatacenterRouter:
             self._tell(found)
 
     async def _list_wan(self) -> Sequence[Datacenter]:
-        """The WAN datacenters, nearest first. While gossip does not answer, returns its last list, or raises if there is none."""
+        """Returns the WAN datacenters, nearest first. While gossip is unavailable, returns its last list, or raises if there is none."""
         own = self._identity.datacenter
         try:
             members, _ = await self._gossip.list_members(WAN)
@@ -165,8 +171,11 @@ class DatacenterRouter:
         return by_distance(own, f"{self._identity.name}.{own}", members, coordinates)
 
     async def follow(self, tell: Callable[[Sequence[Datacenter]], None]) -> None:
-        """Calls ``tell`` with the datacenters whenever one of them or one of their servers comes or goes. They are in order of name, this
-        one first. While gossip does not answer, the last list stays valid. Runs until cancelled."""
+        """Calls ``tell`` with the list of datacenters whenever a datacenter or one of its servers appears or disappears. Runs until
+        cancelled.
+
+        The list is sorted by name, with this datacenter first. While gossip is unavailable, the last list stays valid.
+        """
         back_off = BackOff(self._rng)
         self._tell, self._told = tell, ()
         self._announce()
@@ -197,7 +206,7 @@ class DatacenterRouter:
             await asyncio.sleep(back_off.next_delay_s())
 
     async def node_coordinates(self) -> Mapping[str, Coordinate]:
-        """The coordinates of this datacenter's members, by name. Raises ``Unavailable``."""
+        """Returns the coordinates of this datacenter's members, by name. Raises ``Unavailable``."""
         return await self._gossip.list_coordinates()
 
     async def forward(self, method: RemoteMethod, request: Any, datacenter: str, timeout_s: float | None, kind: CallKind) -> Any:
@@ -207,8 +216,11 @@ class DatacenterRouter:
             return await _follow(connection, kind, _call(route, method(channel), request, timeout_s))
 
     async def ask_soon(self, method: RemoteMethod, request: Any, datacenter: str, within_s: float) -> Any:
-        """``forward`` for a read that has less time than a route needs to move: also asks further servers if the chosen one fails or
-        does not answer soon. Their responses count only if ``meta`` shows a leader. Two round trips are added to ``within_s``."""
+        """Like ``forward``, for a read that cannot wait for the route to switch servers.
+
+        If the chosen server fails or is slow, the read is also sent to others. Their responses count only if ``meta`` shows a leader. Two
+        round trips are added to ``within_s``.
+        """
         route = await self._route(datacenter)
         try:
             return await self._ask_several(route, method, request, within_s)
@@ -258,33 +270,33 @@ class DatacenterRouter:
                 call.cancel()
 
     def is_confirmed(self, datacenter: str) -> bool:
-        """Whether the leader of ``datacenter`` has just confirmed that the server to which calls go is up to date."""
+        """Whether the leader of ``datacenter`` has just confirmed that the route's server is up to date."""
         route = self._routes.get(datacenter.lower())
         return route is not None and route.is_confirmed
 
     def health(self, datacenter: str) -> DatacenterHealth | None:
-        """Whether this server reaches ``datacenter``. None if it has no route there, as for its own one."""
+        """Returns the health of the route to ``datacenter``, or None if there is no route, as for this server's own datacenter."""
         route = self._links.get(datacenter.lower()) or self._routes.get(datacenter.lower())
         return route.health() if route is not None else None
 
     def kept_routes(self) -> Mapping[str, DatacenterRoute]:
-        """The route to each other datacenter that is listed, by its name in lower case."""
+        """Returns the route to each other datacenter that is currently listed, by lowercase name."""
         return {name: route for name, route in (self._routes | self._links).items() if route.is_kept}
 
     async def run(self) -> None:
-        """Runs the routes until cancelled. So none of them inherits the token of a request."""
+        """Runs the routes until cancelled. They are started from this task, so that none inherits the token of a request."""
         async with asyncio.TaskGroup() as tasks:
             while True:
                 route = await self._new_routes.get()
                 tasks.create_task(route.run(), name="catalog: route to another datacenter")
 
     async def close(self) -> None:
-        """Ends all forwarded calls."""
+        """Closes all routes, which aborts the forwarded calls."""
         for route in (*self._routes.values(), *self._links.values()):
             await route.close()
 
     async def _route(self, datacenter: str) -> DatacenterRoute:
-        """The route to a datacenter. Raises ``NoPath`` if that has no living server."""
+        """Returns the route to a datacenter. Raises ``NoPath`` if it has no living server."""
         name = datacenter.lower()
         while (link_route := self._links.get(name)) is not None:
             await link_route.opened()
@@ -307,7 +319,7 @@ class DatacenterRouter:
         return route
 
     def _keep_routes(self, datacenters: Sequence[Datacenter]) -> None:
-        """Keeps a route to each of these. The other routes close when their calls have ended."""
+        """Keeps a route to each of these. The other routes close when their calls have finished."""
         others = {each.name.lower(): each for each in datacenters if self.is_remote(each.name)}
         self._routes = {name: route for name, route in self._routes.items() if not route.is_closed}
         for there in others.values():
@@ -319,15 +331,15 @@ class DatacenterRouter:
 
 
 async def _follow(connection: Connection, kind: CallKind, response: Awaitable[T]) -> T:
-    """Returns the response, unless the route leaves the server first."""
+    """Awaits the response. Raises an error, depending on ``kind``, if the route leaves the server first."""
     match kind:
         case CallKind.REPEATABLE:
             return await connection.follow(response, Reason.ENDED)
         case CallKind.WRITE:
-            try:  # a server that stops has ended the route's stream, and still answers its open requests
+            try:  # a stopping server closes the route's stream, but still completes its open requests
                 return await connection.follow(response, Reason.LATE)
             except Unavailable as error:
-                if type(error) is not Unavailable:  # the more exact errors say what was done
+                if type(error) is not Unavailable:  # the subclasses say whether the write happened
                     raise
                 raise UnknownOutcome(f"the request was forwarded, but {error}; it may or may not have been applied") from None
         case CallKind.BACKUP:
@@ -342,8 +354,10 @@ async def _call(route: DatacenterRoute, call: Callable[..., Any], request: Any, 
 
 
 def by_distance(own: str, node: str, members: Sequence[Member], coordinates: Mapping[str, Coordinate]) -> Sequence[Datacenter]:
-    """The datacenters, by the median round trip from ``node`` to their living servers. ``own`` is first. Those without coordinates
-    follow the others, and those whose servers have all failed are last."""
+    """Returns the datacenters, sorted by the median round trip from ``node`` to their living servers.
+
+    ``own`` is first. Datacenters without coordinates follow the others, and those whose servers have all failed are last.
+    """
     distance = distances_from(node, coordinates)
     servers: dict[str, list[str]] = {own: []}
     trips: dict[str, list[float]] = {}
@@ -362,7 +376,7 @@ def by_distance(own: str, node: str, members: Sequence[Member], coordinates: Map
 
 
 def _median(trips: Sequence[float]) -> float:
-    import statistics  # only a cluster of several datacenters pays for it
+    import statistics  # imported late: only a cluster with several datacenters needs it
 
     return statistics.median(trips)
 
@@ -372,9 +386,11 @@ StreamMethod = Callable[[Any, Any, Any], AsyncIterator[Any]]
 
 
 def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda request: request) -> Callable[[UnaryMethod], UnaryMethod]:
-    """Decorates a unary method of a servicer that has ``datacenters``: forwards requests for another datacenter to a server there.
-    ``stub`` is the generated stub class of the service. The datacenter is in the header of the request. ``as_forwarded`` returns
-    the request to forward."""
+    """Returns a decorator for a servicer's unary method that forwards requests for another datacenter to a server there.
+
+    The servicer must have a ``datacenters`` attribute, and the request's header names the datacenter. ``stub`` is the service's generated
+    stub class. ``as_forwarded`` returns the request to forward.
+    """
 
     def decorate(method: UnaryMethod) -> UnaryMethod:
         remote, kind = _same_method(stub, method), _kind_of(stub, method)
@@ -392,7 +408,7 @@ def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda re
 
 
 def stream_in_any_datacenter(stub: Stub) -> Callable[[StreamMethod], StreamMethod]:
-    """``in_any_datacenter`` for a method that answers one request with a stream."""
+    """Like ``in_any_datacenter``, for a method with one request and a stream of responses."""
 
     def decorate(method: StreamMethod) -> StreamMethod:
         remote, kind = _same_method(stub, method), _kind_of(stub, method)
@@ -418,6 +434,6 @@ def _kind_of(stub: Stub, method: Callable[..., Any]) -> CallKind:
 
 
 def _same_method(stub: Stub, method: Callable[..., Any]) -> RemoteMethod:
-    """The method of the stub with the name of this method of a servicer. gRPC gives both the same name."""
+    """Returns the stub method that corresponds to this servicer method. gRPC gives both the same name."""
     name = method.__name__
     return lambda channel: getattr(stub(channel), name)

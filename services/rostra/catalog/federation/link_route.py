@@ -1,4 +1,9 @@
-"""The route to the provider of a link (docs/design/links.md#routing-views-and-failover)."""
+"""The route along which requests are forwarded over a link (docs/design/links.md#routing-views-and-failover).
+
+A link lets this cluster read another one, its provider, as if that were a datacenter with the link's name. ``LinkRoute`` extends
+``DatacenterRoute``, which chooses the server. It translates between the link's name and the provider's own datacenter name, and fails fast
+when the link is down or revoked.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +58,10 @@ class OutgoingLink(Protocol):
 
 
 class LinkRoute(DatacenterRoute):
-    """Uses one certificate of a link. ``connect`` returns filtered channels. ``on_change`` is called when the route goes up or down."""
+    """The route of one link, for as long as its certificate is unchanged.
+
+    ``connect`` returns channels that authorize and filter the calls. ``on_change`` is called when the route goes up or down.
+    """
 
     def __init__(
         self,
@@ -83,12 +91,12 @@ class LinkRoute(DatacenterRoute):
                 self.take(self.link.servers)
 
     def retire(self) -> None:
-        """Refuses new calls, and makes ``run`` end the open ones."""
+        """Refuses new calls, and makes ``run`` abort the open ones."""
         self.is_closed = True
         self._retired.set()
 
     def describe(self) -> Datacenter:
-        """Omits the provider's addresses, because the list of datacenters needs no token."""
+        """Returns the link as an entry in the list of datacenters. Omits the provider's addresses, because that list needs no token."""
         state = LinkState.REFUSED if self._is_refused else LinkState.UP if self.health().is_up else LinkState.DOWN
         return Datacenter(self.link.name, link_id=self.link.id, link_state=state.value)
 
@@ -126,7 +134,7 @@ class LinkRoute(DatacenterRoute):
     def translate_request(self, request: Any) -> Any:
         is_renamed = self.link.name != self.link.datacenter.lower()
         if is_renamed and hasattr(request, "options") and _DATACENTER_SELECTOR.search(request.options.filter):
-            # The provider would compare its own name. After this error, a gateway applies the filter to a view.
+            # The provider would compare the filter with its own name. After this error, a gateway applies the filter locally instead.
             raise Unsupported(f"the provider of link {self.link.name} has another name: remove Datacenter from the filter")
         if not isinstance(request, ExecuteQueryRequest) or not request.after:
             return request
@@ -145,12 +153,15 @@ class LinkRoute(DatacenterRoute):
                 if not response.next:
                     raise Unavailable(f"the provider of link {self.link.name} sent a malformed page key")
         elif isinstance(response, WatchResponse) and response.HasField("hello") and response.hello.access != AccessMode.ON.value:
-            # An agent of version 0.6 could follow this Hello, and stop checking tokens.
+            # An agent of version 0.6 could adopt the mode in this Hello, and stop checking tokens.
             raise Unavailable(f"the provider of link {self.link.name} does not enforce access control")
         return response
 
     def demand(self, now: float) -> Demand:
-        """The failover calls this at each of its steps, so the route needs no timer of its own to follow its state."""
+        """Describes to ``Failover`` how urgently the route needs a server, and updates the route's up or down state.
+
+        ``Failover`` calls this at each of its steps, so the route needs no timer of its own.
+        """
         if self._is_cut():
             for address in tuple(self._connections):
                 self._leave(address, Reason.SILENT)
@@ -163,11 +174,14 @@ class LinkRoute(DatacenterRoute):
         return super().demand(now)
 
     def _is_unused(self) -> bool:
-        """Silent streams do not count, because agents never close theirs. Over the WAN they do: one of them replicates tokens."""
+        """Whether the route has had no recent request. Idle streams do not count as use, because agents never close theirs.
+
+        On a WAN route they do count, because one of them replicates tokens.
+        """
         return self._clock() >= self._used_at + UNUSED_S
 
     def _is_cut(self) -> bool:
-        """Whether no server has responded for longer than a change of server takes."""
+        """Whether no server has responded for longer than a failover takes."""
         if self._driver.connection is not None:
             return False
         lost_at = self._driver.lost_at

@@ -1,6 +1,6 @@
-"""Keys and transactions for clients.
+"""Serves keys and transactions to clients.
 
-``versions``  a page of the history of keys
-``key_names`` refuses or logs new names with a ``..`` segment
-``servicer``  KeyValueService
+``servicer``   KeyValueService
+``versions``   builds a page of the key history
+``key_names``  rejects or logs new key names with a ``..`` segment
 """

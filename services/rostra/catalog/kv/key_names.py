@@ -1,4 +1,7 @@
-"""Guards against key names that an HTTP client resolves to another key, so that an operator would delete the wrong one."""
+"""Guards against new key names with a ``..`` segment.
+
+An HTTP client resolves such a name to a different key, so an operator who tried to delete it would delete the wrong one.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ _SHOWN_BYTES: Final = 200
 
 
 def check_new_names(command: object, exists: Callable[[bytes], object], *, refuses: bool) -> None:
-    """Raises ``BadRequest``, or only warns, if the command would create a key with a ``..`` segment. Existing keys stay writable."""
+    """Checks whether the command would create a key with a ``..`` segment. Existing keys stay writable.
+
+    Raises ``BadRequest`` if ``refuses`` is set, and otherwise logs a warning.
+    """
     for operation in command.operations if isinstance(command, Transaction) else (command,):
         if not isinstance(operation, KeyOperation) or operation.verb not in _CREATING:
             continue

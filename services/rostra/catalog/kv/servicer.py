@@ -1,4 +1,8 @@
-"""KeyValueService: reads, writes and watches of keys. Converts between proto and domain types."""
+"""Implements KeyValueService: reads, writes, transactions, history and watches of keys. Converts between proto and domain types.
+
+Each call is authorized with its token, and keys that the caller may not read are omitted. ``may_hide`` in a response says that this may
+have happened. Agents batch the reads of many clients into one GetKeys request, with a token for each key.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,7 @@ from rostra.v1 import catalog_stream_pb2, common_pb2, keys_pb2, keys_pb2_grpc
 from rostra.views.key_progress import ProgressTimer
 
 MAX_KEYS: Final = 1024
-"""Most keys in one request."""
+"""Maximum number of keys in one request."""
 
 
 class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
@@ -84,7 +88,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     async def _get_for_caller(self, request: keys_pb2.GetKeysRequest, consistency: Consistency) -> keys_pb2.GetKeysResponse:
         await self._reads.wait(consistency, timeout_s(request.header))
         caller = await self._access.caller()
-        if len(request.keys) == 1:  # its refusal is an error of the call
+        if len(request.keys) == 1:  # for a single key, a denial fails the whole call
             caller.require(Resource.KEY, Level.READ, rule_name(request.keys[0]))
         response = keys_pb2.GetKeysResponse()
         results, size, newest = response.results, 0, 0
@@ -191,7 +195,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
             if number and time_slice.is_over():
                 await time_slice.next()
             visible = visible_result(part, caller, self._state.store)
-            if visible.results or visible.errors:  # empty parts would tell how many keys are hidden
+            if visible.results or visible.errors:  # empty parts would reveal how many keys are hidden
                 is_empty = False
                 yield keys_pb2.StreamTransactionResponse(result=transaction_result_to_proto(visible), index=index, may_hide=may_hide)
         if is_empty:
@@ -233,7 +237,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     def _refusal(
         self, method: str, transaction: Transaction, caller: Caller, header: common_pb2.RequestHeader
     ) -> keys_pb2.TransactionResult | None:
-        """The result of a transaction for which the caller lacks a right, which is counted and recorded; else None."""
+        """Returns an error result if the caller lacks a permission for the transaction, otherwise None. Counts and audits the denial."""
         state = self._state
         refusals = find_refusals(transaction, caller, state.store, is_repeated=state.results.repeats(header.request_id, transaction))
         if not refusals:
@@ -299,12 +303,19 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         return keys_pb2.WatchPosition(cluster_id=scope, index=index, stamp=self._state.stamp_of(index))
 
     def _is_in_log(self, position: keys_pb2.WatchPosition, topic_index: int) -> bool:
-        """Returns False if a storage rollback has removed the position. Without stamps, only an index above the topic's shows that."""
+        """Whether the watch position is still part of this log, which it is not after a storage rollback.
+
+        If the position's stamp cannot be compared, only an index above the topic's reveals a rollback.
+        """
         relation = self._state.relation(Place(position.index, position.stamp))
         return relation is Relation.SAME or (relation is not Relation.OTHER and position.index <= topic_index)
 
     async def _watcher(self, request: keys_pb2.WatchKeysRequest) -> tuple[Caller, str]:
-        """Who watches, and the ID of what it sees: the cluster, and which keys if not all. Raises ``PermissionDenied``."""
+        """Returns the caller and the watch's scope. Raises ``PermissionDenied``.
+
+        The scope identifies the cluster and, if the caller may not read all keys, its visible keys. A watch can resume only within the same
+        scope.
+        """
         caller = await self._access.caller()
         if not request.with_prefix:
             caller.require(Resource.KEY, Level.READ, rule_name(request.key))
@@ -331,7 +342,8 @@ def _fill_result(result: keys_pb2.KeyResult, found: FoundKey) -> None:
 def _changes(
     entries: bytes, caller: Caller, position: keys_pb2.WatchPosition, *, may_hide: bool, present: bool = False, more: bool = False
 ) -> keys_pb2.WatchKeysResponse:
-    """The message about the changes that the caller may see."""
+    """Returns a message with the changes that the caller may see. ``present`` marks a snapshot of the current keys, and ``more`` a part of
+    it that is not the last."""
     message = keys_pb2.WatchKeysResponse(present=present, more=more, may_hide=may_hide)
     if not more:
         message.position.CopyFrom(position)

@@ -1,4 +1,8 @@
-"""A page of the versions of keys, made from the changes in ``store.key_history`` and the present keys. Pure."""
+"""Builds a page of the response to ListKeyVersions, the earlier versions of keys. Pure.
+
+For prefixes with history enabled, ``store.history`` records each change to a key, with the record that it replaced. The versions are
+reconstructed from these changes and the current keys.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,11 @@ from rostra.v1 import keys_pb2
 
 
 class _Version(NamedTuple):
-    """``number`` is that of its change; 0: it is older than the history. ``record`` is None for a deletion."""
+    """One version of a key.
+
+    ``number`` identifies the change that created it, and is 0 if it predates the history. ``made`` is that change's index, time and author.
+    ``record`` is None for a deletion.
+    """
 
     number: int
     made: Stamp
@@ -37,7 +45,10 @@ def prefix_message(prefix: HistoryPrefix) -> keys_pb2.HistoryPrefix:
 def fill_page(
     response: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, state: CatalogState, sees: Callable[[bytes], bool]
 ) -> Iterator[None]:
-    """Yields after each key. The response shows the state at the first step. Raises ``BadRequest`` and ``Conflict``."""
+    """Fills the response with a page of versions. Raises ``BadRequest`` or ``Conflict``.
+
+    Yields after each key, so that the caller can let other tasks run. The response reflects the state at the first step.
+    """
     prefix, is_past = state.store.history.covering(request.key), request.WhichOneof("only") in ("at_index", "at_ns")
     if request.at_index > state.applied_index:
         raise BadRequest(f"at is after the last index, {state.applied_index}", field="at")
@@ -85,7 +96,7 @@ def _limit(response: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKey
 def _keys(
     state: CatalogState, request: keys_pb2.ListKeyVersionsRequest, first: bytes
 ) -> Iterator[tuple[bytes, list[PastChange], KeyValue | None]]:
-    """The keys of the request from ``first`` on, each with its changes and its present record."""
+    """Yields the request's keys from ``first`` on, each with its changes and its current record."""
     first, end = max(first, request.key), end_of_prefix(request.key) if request.with_prefix else request.key + b"\0"
     past = state.store.history.between(first, end)
     present = chain.from_iterable(state.store.keys.below(request.key).parts(first, end))
@@ -97,7 +108,7 @@ def _keys(
 
 
 def _versions(changes: Sequence[PastChange], present: KeyValue | None) -> list[_Version]:
-    """The newest first. A change has made what the next one has replaced."""
+    """Returns a key's versions, newest first. Each change stores the record that it replaced, which the previous change created."""
     oldest, *later = *(change.before for change in changes), present
     versions = [] if oldest is None else [_Version(0, Stamp(oldest.modify_index), oldest)]
     versions += [_Version(number_at(change.key), change.made, record) for change, record in zip(changes, later, strict=True)]

@@ -1,4 +1,5 @@
-"""Decides at the reader which tokens may use a link, and notices when that changes while a call is open."""
+"""Decides which of this cluster's tokens may use a link (a connection for reading another cluster), and detects when that changes while a
+call is open."""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ class _Followed(NamedTuple):
 
 
 class CallTokens:
-    """The tokens of one call. Close it when the call ends."""
+    """The tokens of one call across a link. Close this object when the call finishes."""
 
     def __init__(self, access: AccessControl, watches: TokenWatches) -> None:
         self._access = access
@@ -45,7 +46,10 @@ class CallTokens:
         return None
 
     def follow(self, secret: str, *, is_permitted: bool) -> int:
-        """Watches for the decision about a token to change. Returns a number for ``forget``. Raises ``Busy`` for too many tokens."""
+        """Starts watching for a change in whether a token may use the link.
+
+        Returns a handle to pass to ``forget``. Raises ``Busy`` if there are too many tokens.
+        """
         number = next(self._numbers)
         self._stream.take(WatchTokens(add=[WatchedToken(number=number, secret=secret)]))
         self._followed[number] = _Followed(secret, is_permitted)
@@ -56,7 +60,7 @@ class CallTokens:
         del self._followed[number]
 
     async def first_change(self) -> RostraError | None:
-        """Waits until the decision about a followed token changes, and returns its new ``refusal``."""
+        """Waits until a watched token gains or loses its permission, and returns its new ``refusal``."""
         while True:
             await self._changed.wait()
             self._changed.clear()

@@ -1,4 +1,8 @@
-"""The reader's channel to a linked cluster. It authorizes each call, and removes what must not cross (docs/design/links.md)."""
+"""The gRPC channel through which this cluster reads a linked cluster, the provider (docs/design/links.md).
+
+It authorizes each call against this cluster's tokens, and strips what must not reach the provider: tokens, client addresses, traces and
+other metadata. An open call is aborted when one of its tokens gains or loses the permission to use the link.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +36,10 @@ Exchange = Callable[[Any, Any, CallTokens, str], AsyncGenerator[Any, None]]
 
 
 class LinkChannel(Channel):
-    """Wraps ``channel``, which leads to the provider, for generated stubs. ``member`` is the name of the link there. A call acts for the
-    token of its task, and a refusal looks like that of a server. The metadata of a call is never sent."""
+    """Wraps ``channel``, which leads to the provider, for use with generated stubs. ``member`` is the link's name at the provider.
+
+    A call acts for the token of its task, and a denial looks like an error from a server. The call's metadata is never sent.
+    """
 
     def __init__(self, channel: aio.Channel, member: str, access: AccessControl, token_watches: TokenWatches) -> None:
         self._channel = channel
@@ -76,8 +82,10 @@ class LinkChannel(Channel):
     async def _serve(
         self, path: str, exchange: Exchange, method: Any, request: Any, context: Any, *, is_shared: bool = False
     ) -> AsyncGenerator[Any, None]:
-        """Yields the responses of a call until the decision about one of its tokens changes. ``is_shared``: it has many tokens, so its
-        client must resume."""
+        """Yields the responses of a call until one of its tokens gains or loses its permission.
+
+        ``is_shared`` says that the call serves many tokens. It then fails with a retryable error, so that its client resumes.
+        """
         ended: asyncio.Future[RostraError] = asyncio.get_running_loop().create_future()
 
         async def follow(tokens: CallTokens) -> None:

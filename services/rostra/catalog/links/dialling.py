@@ -1,4 +1,7 @@
-"""What the catalog needs to contact a link's provider. The agent implements it, in ``rostra.agent.admission.link_dialler``."""
+"""The interfaces through which the catalog contacts the provider of a link, which is the other cluster that this one reads.
+
+The agent implements them, in ``rostra.agent.admission.link_dialler``.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +22,11 @@ class LinkSession(Protocol):
     """Counts the changes of the certificate and of the trusted CAs; 0 until the first certificate."""
 
     async def report(self, link: ClusterLink, *, is_quiet: bool) -> ClusterLink:
-        """Sends a report, and returns the link with the provider's current CAs and addresses. Raises ``PermissionDenied`` if the
-        provider refuses the link, and another ``RostraError`` for any other failure."""
+        """Sends the link's periodic report, and returns the link with the provider's current CAs and addresses.
+
+        With ``is_quiet``, the provider does not record the report. Raises ``PermissionDenied`` if the provider refuses the link, and
+        another ``RostraError`` for any other failure.
+        """
 
     def connect(self, address: str) -> aio.Channel:
         """Opens a channel to a server of the provider. It adds no metadata to calls. Raises ``NoPath`` without a certificate."""
@@ -35,8 +41,11 @@ class Dialler(Protocol):
     async def redeem(
         self, invite: LinkInvite, name: str, hosts: Sequence[str], replaced: ClusterLink | None, before_use: Callable[[], Awaitable[None]]
     ) -> ClusterLink:
-        """Verifies the provider, awaits ``before_use``, and uses the invitation for a new key. The CAs of ``replaced`` must
-        also verify the provider. Each error says whether the invitation is spent."""
+        """Creates a link: verifies the provider, awaits ``before_use``, and redeems the invitation for a new key.
+
+        If the link replaces one, the CAs of ``replaced`` must also verify the provider. Each error says whether the invitation has been
+        used up.
+        """
 
     def session(self, on_failure: Callable[[], None]) -> LinkSession:
         """Creates a session. It calls ``on_failure`` when one of its channels cannot connect."""

@@ -1,4 +1,8 @@
-"""Serves the calls of linked clusters at the provider. Each call acts for the token of its link, whatever it contains."""
+"""Serves the calls of other clusters that read this one through a link.
+
+The listener identifies the link by its certificate (``LinkMark``). Each call acts for that link's token, whatever token it carries itself.
+Its requests are filtered, and the number of open calls is limited.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +25,13 @@ from rostra.errors import Busy, NotReady, PermissionDenied, RostraError
 from rostra.v1.catalog_stream_pb2 import WatchRequest
 
 MAX_SHARED_CALLS: Final = 5000
-"""The limit for all links together: half of the server port's, which agents and Raft also need."""
+"""Maximum number of open calls of all links together. It is half the server port's limit, because agents and Raft also need that port."""
 RESERVED_CALLS: Final = 16
 """Each link may have this many calls regardless of the others, so that its routes stay up."""
 
 
 class IncomingCalls:
-    """``max_calls`` limits the open calls of each link."""
+    """Wraps the catalog's handlers for calls from links. ``max_calls`` limits the open calls of each link."""
 
     def __init__(self, parts: CatalogParts, max_calls: int) -> None:
         self._parts = parts
@@ -42,7 +46,7 @@ class IncomingCalls:
         behaviour = behaviour_of(handler)
 
         async def admit(request: Any, context: Any, stack: ExitStack) -> Any:
-            """Returns the arguments for the method, or ends the call."""
+            """Returns the arguments for the method, or aborts the call."""
             mark = _mark()
             try:
                 secret = self._secret_of(mark)
@@ -54,7 +58,10 @@ class IncomingCalls:
                 return await refuse(path, error, context)
 
         async def end_if_revoked(context: Any) -> None:
-            """Otherwise the stream would tell the reader's clients that their tokens are unknown, until the listener ends it."""
+            """Aborts the stream if the link has been revoked.
+
+            Otherwise it would report the tokens of the other cluster's clients as unknown until the listener closes it.
+            """
             try:
                 self._secret_of(_mark())
             except RostraError as error:
@@ -109,7 +116,7 @@ def _mark() -> LinkMark:
 
 
 async def _watch_requests(requests: AsyncIterator[WatchRequest], member: str, secret: str) -> AsyncIterator[WatchRequest]:
-    """Yields the filtered requests. A forbidden topic ends the stream, because a reader that follows the rules sends none."""
+    """Yields the filtered requests. A forbidden topic aborts the stream, because a well-behaved client requests none."""
     async for message in requests:
         async for request in in_slices(message.batch.requests if message.HasField("batch") else (message,)):
             permitted = filtered(request, member)

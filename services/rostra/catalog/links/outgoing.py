@@ -1,4 +1,8 @@
-"""Keeps a certificate for each link in the log, by reporting to its provider (docs/design/links.md)."""
+"""Keeps each outgoing link usable (docs/design/links.md). A link lets this cluster read another one, its provider.
+
+The links are stored in the log. Each server reports to each provider periodically, which renews its certificate, updates the provider's CAs
+and addresses, and detects a revocation.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,8 @@ MAX_ERROR_LENGTH: Final = 400
 
 
 class OutgoingLink:
-    """One link at this catalog. Its state is the result of the reports; the router measures the server ports."""
+    """One link, as this catalog sees it. ``state`` reflects only the reports; the router tracks whether the provider's server ports are
+    reachable."""
 
     def __init__(self, record: ClusterLink, dialler: Dialler, on_change: Callable[[], None]) -> None:
         self.name = record.name
@@ -65,7 +70,7 @@ class OutgoingLink:
         self._is_wanted.set()
 
     def follow(self, record: ClusterLink) -> None:
-        """Takes the record from the log."""
+        """Adopts the link's record from the log, if it has changed."""
         if record != self._stored:
             self._stored = self.current = record
             self.report_soon()
@@ -125,7 +130,7 @@ class OutgoingLink:
 
 
 class OutgoingLinks:
-    """The links of the log. ``load_dialler`` is called only once there is a link; it is None in a cluster without admission."""
+    """All outgoing links in the log. ``load_dialler`` is called only once there is a link. It is None unless this is a secure cluster."""
 
     def __init__(self, records: Callable[[], Iterable[ClusterLink]], load_dialler: Callable[[], Dialler] | None) -> None:
         self.load_dialler = load_dialler

@@ -1,4 +1,7 @@
-"""Adds, removes and lists the links through which this cluster reads others. The caller checks permissions, after a fresh read."""
+"""Adds, removes and lists links. A link lets this cluster read another one, its provider, whose operator has issued an invitation for it.
+
+The caller of this module checks permissions, after making the state fresh.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ POLL_S: Final = 0.05
 
 
 class LinkReader:
-    """``max_links`` is the setting ``limits.max_outgoing_links``."""
+    """Manages this cluster's outgoing links. ``max_links`` is the setting ``limits.max_outgoing_links``."""
 
     def __init__(self, parts: CatalogParts, links: OutgoingLinks, max_links: int) -> None:
         self._parts = parts
@@ -35,7 +38,7 @@ class LinkReader:
         self._max_links = max_links
 
     async def add(self, invitation: str, name: str = "", hosts: Sequence[str] = ()) -> LinkStatus:
-        """Uses an invitation, and stores the link. All local checks come first, so that a refusal leaves the invitation usable."""
+        """Redeems an invitation, and stores the link. All local checks come first, so that failing one leaves the invitation usable."""
         cluster_secrets = self._parts.cluster_secrets()
         if self._links.load_dialler is None or cluster_secrets is None:
             raise Conflict("links require a cluster that was created with rostra init: use WAN federation instead")
@@ -104,7 +107,7 @@ class LinkReader:
             raise Conflict(f"this cluster has reached limits.max_outgoing_links ({self._max_links}): remove a link, or raise the limit")
 
     async def _require_level(self) -> None:
-        """Writes a link command without effect. It fails if an older server, or the lack of a quorum, would prevent the real one."""
+        """Writes a no-op link command. It fails if an older server, or the lack of a quorum, would prevent the real one."""
         try:
             await self._parts.writes.write(RemoveLink(""))
         except Unsupported as error:
@@ -152,7 +155,7 @@ def _check_hosts(hosts: Sequence[str]) -> None:
 
 
 def _fingerprint(link: ClusterLink) -> str:
-    """Returns an empty text for a corrupt record, which must still be listed and removed."""
+    """Returns the fingerprint of the provider's CA. Empty for a corrupt record, which must still be listable and removable."""
     try:
         return fingerprint_of(link.authorities[0]).hex()
     except (IndexError, ValueError):

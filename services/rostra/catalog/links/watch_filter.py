@@ -1,5 +1,8 @@
-"""Passes a Watch stream through a link. A stream carries the requests of many tokens, so the reader responds to a refused request itself,
-and the stream continues."""
+"""Filters a Watch stream that goes through a link to another cluster, the provider.
+
+One stream carries the requests of many tokens. If a token may not use the link, this cluster responds to that request itself instead of
+forwarding it, and the stream continues.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +27,11 @@ CATCH_UP_S: Final = 0.5
 """How long an unknown token may delay the requests behind it while this cluster has no leader."""
 MAX_JOINED_BYTES: Final = 64 << 20
 MAX_FRAGMENTS: Final = 4096
-"""Limits for one message of the provider, because its receiver keeps all fragments in memory."""
+"""Limits for one fragmented message from the provider, because its receiver keeps all fragments in memory."""
 
 
 class WatchFilter:
-    """One Watch stream. ``call`` is the stream to the provider, and ``secret`` the token for subscriptions that have none."""
+    """One Watch stream. ``call`` is the stream to the provider, and ``secret`` is the token for subscriptions that name none."""
 
     def __init__(self, call: Any, member: str, tokens: CallTokens, secret: str) -> None:
         self._call = call
@@ -37,13 +40,13 @@ class WatchFilter:
         self._secret = secret
         self._responses: Pipe[pb.WatchResponse] = Pipe(1)
         self._turn = asyncio.Lock()
-        """Held to send a response. No response may precede the Hello, or come between two fragments."""
+        """Held while a response is sent. No response may precede the Hello, or come between two fragments."""
         self._permitted: set[str] = set()
-        """The permitted tokens that the stream has used. They are followed until it ends."""
+        """The permitted tokens that the stream has used. They are watched for changes until it closes."""
         self._refused: dict[int, int] = {}
-        """For each watched token that was refused, by the client's number: its number in ``CallTokens``."""
+        """Maps the client's number for each refused token to its handle in ``CallTokens``."""
         self._unknown: RostraError | None = None
-        """The error for further unknown tokens in the current message, for which this server catches up only once."""
+        """The error for further unknown tokens in the current message. This server catches up with the leader only once per message."""
         self._index = 0
         """The highest log index of the provider that the client is known to have seen."""
 
@@ -67,7 +70,7 @@ class WatchFilter:
                 await self._pass_on(response)
 
     async def _pass_on(self, response: Any) -> None:
-        """Sends a response of the provider to the client, with all its further fragments."""
+        """Sends a response of the provider to the client, with all its remaining fragments."""
         fragments = size = 0
         while response is not aio.EOF:
             self._index = max(self._index, readable(response).place.index, response.contact.applied_index, response.tokens.index)
@@ -85,7 +88,7 @@ class WatchFilter:
             await self._responses.send(response)
 
     async def _send(self, requests: AsyncIterator[pb.WatchRequest]) -> None:
-        """Ends only with an error in a request. The receiver gets the errors of the call, and its end."""
+        """Forwards the client's requests. Exits only on an invalid request; the receiver handles the call's errors and its end."""
         with suppress(aio.AioRpcError, asyncio.InvalidStateError):
             async for message in requests:
                 self._unknown = None
@@ -104,7 +107,7 @@ class WatchFilter:
         return message if message.batch.requests else None
 
     async def _request(self, request: pb.WatchRequest) -> pb.WatchRequest | None:
-        """Returns what the provider gets of a request."""
+        """Returns the request as it is sent to the provider, or None if it has been handled here."""
         match request.WhichOneof("content"):
             case "subscribe":
                 return await self._subscribe(request)
@@ -128,7 +131,8 @@ class WatchFilter:
         return None
 
     async def _keep(self, request: pb.WatchRequest) -> pb.WatchRequest | None:
-        """``Keep`` has no token, but reveals when a name changed. So the stream must have used a permitted one."""
+        """Filters a ``Keep`` request. It has no token, but reveals when a name changed, so the stream must already have used a permitted
+        token."""
         if self._permitted:
             with suppress(PermissionDenied):
                 return filtered(request, self._member)
@@ -136,7 +140,11 @@ class WatchFilter:
         return None
 
     async def _watch_tokens(self, request: pb.WatchRequest) -> pb.WatchRequest:
-        """The provider describes each permitted token as the link's own. A refused one is reported as unknown."""
+        """Filters a request to watch tokens.
+
+        A permitted token is forwarded without its secret, and the provider describes it as the link's own token. A refused one is reported
+        as unknown.
+        """
         passed = filtered(request, self._member)
         del passed.tokens.add[:]
         async for number in in_slices(iter(request.tokens.remove)):

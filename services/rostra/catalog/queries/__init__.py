@@ -1,5 +1,6 @@
-"""Prepared queries for clients.
+"""Serves prepared queries to clients.
 
 ``servicer``   QueryService
-``execution``  finds the instances, here or in another datacenter; ``results`` selects and orders them, pure
+``execution``  finds a query's instances, in this or another datacenter
+``results``    selects and sorts them; pure
 """

@@ -1,4 +1,4 @@
-"""Executes prepared queries: finds the healthy instances of this datacenter, else those of the next one that has some.
+"""Executes prepared queries: finds the healthy instances in this datacenter or, if there are none, in the next datacenter that has some.
 
 https://developer.hashicorp.com/consul/api-docs/query#failover
 """
@@ -39,7 +39,7 @@ from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
 DATACENTER_S: Final = 1.0
-"""How long another datacenter may take to answer."""
+"""How long another datacenter may take to respond."""
 
 
 class QueryExecution:
@@ -52,7 +52,8 @@ class QueryExecution:
         self._rng = rng
 
     async def run(self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest) -> queries_pb2.ExecuteQueryResponse:
-        """Acts for the token of the query, or without one, for the caller. The caller must have waited until the state is fresh."""
+        """Executes the query with its own token, or with the caller's if it has none. The caller must have waited until the state is
+        fresh."""
         page = NamedPage(request, f"query/{fold(query.service.service)}", parts=3)
         if request.paged and (request.limit or request.near):
             raise BadRequest('pages are in order of name, so "paged" cannot be set with "limit" or "near"', field="paged")
@@ -83,12 +84,12 @@ class QueryExecution:
         page = Page(paged=False, advice='set "limit", "without_check_outputs" or "paged"')
         await page.fill(response.instances, (("", each) for each in islice(found, min(request.limit, sys.maxsize) or None)), convert)
         async for _ in in_slices(found if start else ()):
-            pass  # frees the instances behind the limit one by one: 100,000 at once take 0.15 s
+            pass  # frees the instances beyond the limit one by one: 100,000 in one step take 0.15 s
 
     async def _find_page(
         self, page: NamedPage, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
-        """Adds a page of the instances in this datacenter. Its keys begin with the datacenter."""
+        """Adds a page of the instances in this datacenter. Its page keys start with the datacenter."""
         caller, (_, node, service_id) = await self._access.caller(), page.after
         response.meta.may_hide = may_hide_instances(caller, service=query.service.service)
         found = Entries(lambda: self._driver.state.store, page).live_instances(fold(query.service.service), (node, service_id))
@@ -99,13 +100,16 @@ class QueryExecution:
     async def _continue_in(
         self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
-        """Adds a further page from another datacenter. The caller names it, so it must be one to which the query's token may go."""
+        """Adds a further page from another datacenter.
+
+        The caller's page key names that datacenter, so it must be checked to be one to which the query's token may be sent.
+        """
         if datacenter not in await self._others(query.service.failover):
             raise BadRequest("after names a datacenter that the query does not use now: restart from the first page", field="after")
         await self._ask(datacenter, query, request, response)
 
     async def _selected(self, query: PreparedQuery, caller: Caller, store: Store, limit: int) -> list[ServiceInstance]:
-        """The selected instances in random order. ``limit``: most of them; 0: all."""
+        """Returns the selected instances in random order: at most ``limit``, or all if ``limit`` is 0."""
         found: list[ServiceInstance] = []
         async for key in in_slices(self._drawn(store.instance_keys(fold(query.service.service)))):
             if (instance := store.instance(key)) is not None and _is_found(query, caller, instance):
@@ -115,14 +119,14 @@ class QueryExecution:
         return found
 
     def _drawn(self, keys: list[Key]) -> Iterator[Key]:
-        """Takes the keys from the list in random order. A shuffle would be one long step, also for a small limit."""
+        """Removes and yields the keys in random order. Shuffling them first would be one long step, even for a small limit."""
         while keys:
             at = self._rng.randrange(len(keys))
             keys[at], keys[-1] = keys[-1], keys[at]
             yield keys.pop()
 
     async def _coordinates(self, store: Store, start: str, found: Iterable[ServiceInstance]) -> Mapping[str, Coordinate]:
-        """The coordinates of these nodes. Without gossip, only those that clients set."""
+        """Returns the coordinates of these nodes. If gossip is unavailable, returns only those that clients have set."""
         known: dict[str, Coordinate] = {}
         async for name in in_slices(chain((start,), (instance.node.name for instance in found))):
             if (node := store.nodes.get(fold(name))) is not None and node.coordinate is not None:
@@ -135,8 +139,10 @@ class QueryExecution:
     async def _fail_over(
         self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
-        """Asks the other datacenters in turn until one has instances. An unreachable one counts as one without any, as in Consul. Any
-        other failure is raised if no instance is found. Stops when the time of the request is not enough for another datacenter."""
+        """Queries the other datacenters in order until one has instances, or the request has too little time left.
+
+        An unreachable datacenter counts as having none, as in Consul. Any other failure is raised if no instance is found.
+        """
         refusal: RostraError | None = None
         clock = asyncio.get_running_loop().time
         end = clock() + (request.header.timeout_ms / 1000 or call_limit_s(HOLD_S)) - DATACENTER_S
@@ -173,8 +179,10 @@ class QueryExecution:
         response.instances.extend(found.instances)
 
     async def _others(self, failover: QueryFailover) -> Sequence[str]:
-        """The datacenters to ask, in order: the nearest, then those in the list. Unknown ones are left out. A link is used only if the
-        query names it: adding one must not redirect existing queries to another cluster."""
+        """Returns the datacenters to fail over to, in order: the nearest ones, then those that the query lists. Unknown ones are omitted.
+
+        A link to another cluster is used only if the query names it, so that adding one does not redirect existing queries.
+        """
         named = dict.fromkeys(map(fold, (*failover.datacenters, *failover.targets)))
         if not failover.nearest_n and all(map(self._datacenters.is_link, named)):  # gossip is not needed, and may hang
             return list(named)

@@ -1,4 +1,4 @@
-"""Which instances a prepared query selects, and in which order. Pure."""
+"""Decides which instances a prepared query selects, and how they are sorted by distance. Pure."""
 
 from __future__ import annotations
 
@@ -15,10 +15,11 @@ from rostra.common.model.queries import ServiceQuery
 
 AGENT: Final = "_agent"
 ADDRESS: Final = "_ip"
+"""The special values of ``near``: sort by distance from the agent that received the query, or from the client's address."""
 
 
 def selects(query: ServiceQuery, instance: ServiceInstance) -> bool:
-    """Whether the instance is healthy enough for the query, and has its tags and metadata. Tags are compared without case."""
+    """Whether the instance is healthy enough for the query, and has its tags and metadata. Tags are compared case-insensitively."""
     if query.connect:
         return False  # no instance takes part in a service mesh
     usable = Conditions.usable(only_passing=query.only_passing)
@@ -31,8 +32,10 @@ def selects(query: ServiceQuery, instance: ServiceInstance) -> bool:
 
 
 def origin(store: Store, near: str, agent: str, client: str) -> str:
-    """The name of the node from which distances count; empty if there is no such node. ``agent`` is the node that was asked, and ``client``
-    the address of the client."""
+    """Returns the name of the node from which distances are measured, or an empty string if there is no such node.
+
+    ``agent`` is the node that received the query, and ``client`` is the client's address.
+    """
     if near == ADDRESS:
         return next((node.name for node in store.nodes if node.address == client), "") if client else ""
     node = store.nodes.get(fold(agent if near == AGENT else near))
@@ -40,7 +43,8 @@ def origin(store: Store, near: str, agent: str, client: str) -> str:
 
 
 def by_distance(start: str, coordinates: Mapping[str, Coordinate]) -> Callable[[ServiceInstance], float]:
-    """A key that sorts the instances on the node ``start`` first, then the nearest ones, and those whose distance is unknown last."""
+    """Returns a sort key that puts the instances on the node ``start`` first, then the nearest ones, and those at an unknown distance
+    last."""
     distance = distances_from(start, coordinates)
 
     def key(instance: ServiceInstance) -> float:

@@ -1,4 +1,4 @@
-"""QueryService: stores prepared queries and executes them. Converts between proto and domain types."""
+"""Implements QueryService, which stores and executes prepared queries. Converts between proto and domain types."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from rostra.v1 import queries_pb2, queries_pb2_grpc
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
 RESPONSE_INDEX = 1
-"""The index of an executed query, as in Consul. It never grows, so nobody can wait for a change."""
+"""The index in the response of an executed query, as in Consul. It never grows, so a blocking query cannot wait for a change."""
 
 
 class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
@@ -94,7 +94,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         await self._reads.wait(consistency, timeout_s(request.header))
         is_forwarded = request.HasField("forwarded")
         query = query_from_proto(request.forwarded) if is_forwarded else self._select(request.query)
-        if LINK.get() is not None:  # a link has only its own policies, and reaches no third cluster
+        if LINK.get() is not None:  # a call from a linked cluster uses only the link's policies, and must not reach a third cluster
             query = replace(query, token="", service=replace(query.service, failover=QueryFailover()))
         response = await self._execution.run(query, request)
         if not is_forwarded and not request.after:
@@ -113,7 +113,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         )
 
     def _select(self, name_or_id: str) -> PreparedQuery:
-        """The query with that ID, or the one for that name with its template filled in. Raises ``NotFound``."""
+        """Returns the query with this ID, or the one that matches this name, with its template filled in. Raises ``NotFound``."""
         queries = self._state.store.queries
         query = queries.get(fold(name_or_id))
         if query is not None:
@@ -127,14 +127,18 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
 
 
 def _written(message: queries_pb2.PreparedQuery) -> PreparedQuery:
-    """The query that a client wrote."""
+    """Converts a query that a client wants to store."""
     if message.token == HIDDEN:  # Consul stores it, and the query then finds nothing
         raise BadRequest(f'Token is "{HIDDEN}", as responses show it: supply the token itself, or none', field="Token")
     return replace(query_from_proto(message), create_index=0, modify_index=0)
 
 
 def _require_read(query: PreparedQuery, caller: Caller) -> None:
-    """A query without a name needs no right: only those who know its ID can ask for it. Those who manage tokens may read all."""
+    """Raises ``PermissionDenied`` unless the caller may read the query.
+
+    An unnamed query needs no permission, because only callers that know its ID can request it. A caller with ``acl:write`` may read all
+    queries.
+    """
     if _manages(caller):
         return
     if query.name:
@@ -144,7 +148,7 @@ def _require_read(query: PreparedQuery, caller: Caller) -> None:
 
 
 def _is_listed(query: PreparedQuery, caller: Caller) -> bool:
-    """Whether the list of all queries shows it to the caller. It shows queries without a name only to those who manage tokens."""
+    """Whether the list of all queries includes this one for the caller. Unnamed queries are listed only with ``acl:write``."""
     if _manages(caller):
         return True
     if query.name:

@@ -1,5 +1,9 @@
-"""Plain reads: the catalog selects records by permissions and conditions, and its caller translates them (docs/architecture.md, "A read").
+"""Reads that need no view: the catalog selects records by permissions and conditions, and its caller converts them (docs/architecture.md,
+"A read").
 
-``small``  a key, a short list of keys, a small service or a node, in one call
-``large``  lists of any length, in pages. ``selector`` takes them from the tables, ``sieve`` has the rules, ``pages`` their size and order
+``small``     reads a key, a short list of keys, a small service or a node, in one call
+``large``     reads lists of any length, in pages
+``selector``  takes the records of such a list from the tables
+``sieve``     applies permissions, conditions and filters
+``pages``     limits the size of pages, and sorts them
 """

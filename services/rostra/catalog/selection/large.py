@@ -1,4 +1,7 @@
-"""Lists of any length for a single read, in pages and without a view (docs/design/gateway.md#large-lists)."""
+"""Serves a single read of a list of any length, in pages and without creating a view (docs/design/gateway.md#large-lists).
+
+The list is captured from the store at one moment. All work is split into time slices, so that a large list does not block the event loop.
+"""
 
 from __future__ import annotations
 
@@ -29,15 +32,18 @@ from rostra.errors import Busy
 from rostra.v1 import common_pb2
 
 FEW: Final = 64
-"""A view of so many records costs little more than pages. A view is not needed for an outage, because this catalog is in the process."""
+"""A topic with more records than this is read in pages. Below it, a view costs little more.
+
+No view is needed to survive an outage, because this catalog is in the same process.
+"""
 PAUSE_S: Final = 50e-6
-"""The least time that a blocking query waits, for each record. Else one watcher of a busy catalog would take a whole core."""
+"""The minimum time that a blocking query waits, per record. Otherwise one watcher of a busy catalog would use a whole CPU."""
 MAX_UNSENT: Final = 2_000_000
-"""Records of all lists that are being sent: up to 250 MB. Above it, a further list is refused."""
+"""Maximum number of records in all lists that are being sent, up to 250 MB. Beyond it, further lists are refused."""
 
 
 class LargeReads:
-    """Answers ``ListTopic`` and ``ListKeyValues``, and implements ``NearLists`` for the gateway of this process."""
+    """Serves ``ListTopic`` and ``ListKeyValues``, and implements ``NearLists`` for the gateway in this process."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._access = parts.access
@@ -45,14 +51,14 @@ class LargeReads:
         self._reads = FreshReads(parts)
         self._schemas = schemas_of(parts.identity.datacenter)
         self._capture = asyncio.Lock()
-        """Only one list at a time has copies of the tables."""
+        """Ensures that only one list at a time holds copies of the tables."""
         self._unsent = 0
 
     def is_large(self, topic: Topic) -> bool:
         return count_entries(self._driver.state.store, normalized(topic)) > FEW
 
     def count_records(self, selection: Selection) -> int:
-        """How many records the conditions would be applied to. Raises ``BadRequest``."""
+        """Returns how many records the conditions would be applied to. Raises ``BadRequest``."""
         return Selector(selection, self._schemas).count_records(self._driver.state.store)
 
     async def list(
@@ -76,7 +82,7 @@ class LargeReads:
                 if time_slice.is_over():
                     await time_slice.next()
         pages = self._hand_over(selected, time_slice)
-        await anext(pages)  # only a generator that has begun is cleaned up when it is dropped
+        await anext(pages)  # a generator runs its cleanup when dropped only if it has been started
         return ListedTopic(index, contact, sieve.hides, is_empty, pages)
 
     async def list_keys(
@@ -104,7 +110,7 @@ class LargeReads:
         return Contact(known_leader=meta.known_leader, last_contact_ms=meta.last_contact_ms)
 
     async def _hand_over(self, pages: deque[Page], time_slice: TimeSlice) -> AsyncGenerator[Page, None]:
-        """Yields an empty page, then ``pages``. The time that the reader takes for a page counts for the slice."""
+        """Yields an empty page, then ``pages``. The time that the consumer spends on a page counts toward the time slice."""
         count = sum(map(len, pages))
         self._unsent += count
         try:
@@ -136,12 +142,12 @@ class LargeReads:
 
 
 async def _highest(indexes: Iterator[int], time_slice: TimeSlice) -> int:
-    """At least 1, because 0 means "do not wait"."""
+    """Returns the highest of the indexes, but at least 1, because an index of 0 means "do not wait"."""
     return max([index async for index in in_slices(indexes, time_slice)]) or 1
 
 
 async def _key_pages(parts: Iterator[Sequence[KeyValue]], time_slice: TimeSlice) -> AsyncGenerator[Sequence[KeyValue], None]:
-    """Leaves out empty pages, which would tell how many keys are hidden."""
+    """Yields the pages of keys. Skips empty ones, which would reveal how many keys are hidden."""
     for number, part in enumerate(parts):
         if number and time_slice.is_over():
             await time_slice.next()

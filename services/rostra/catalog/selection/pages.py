@@ -1,4 +1,4 @@
-"""Cuts lists of records into pages, and puts pages into the order of a view. Pure."""
+"""Splits lists of records into pages of limited size, and sorts them as a view would. Pure."""
 
 from __future__ import annotations
 
@@ -11,28 +11,28 @@ from typing import Any, Final, TypeVar
 from rostra.common.model.catalog import Check, Node, ServiceInstance, ServiceSummary
 
 PAGE_RECORDS: Final = 256
-"""Most records of a page. It takes about a millisecond to select and encode so many instances."""
+"""Maximum number of records in a page. Selecting and encoding this many instances takes about a millisecond."""
 PAGE_BYTES: Final = 1024 * 1024
-"""A page is divided if its records may be larger. It takes a few milliseconds to encode so much."""
+"""A page is split if its records may be larger than this. Encoding this much takes a few milliseconds."""
 RECORD_BYTES: Final = 256
-"""About what a record takes without the fields that can be long."""
+"""The approximate size of a record without its variable-length fields."""
 PAIR_BYTES: Final = 640
-"""The longest pair of metadata."""
+"""The maximum size of one metadata key and value."""
 
 R = TypeVar("R")
 
 
 def cut(records: Iterable[R]) -> Iterator[list[R]]:
-    """Pages with the same records. Each is taken from ``records`` when it is requested."""
+    """Yields the records in pages, consuming ``records`` lazily."""
     rest = iter(records)
     while page := list(islice(rest, PAGE_RECORDS)):
         yield page
 
 
 def in_order(pages: Iterable[list[R]], key: Callable[[R], Any]) -> Iterator[list[R]]:
-    """Sorts pages that are nearly in order. Yields an empty page for each step before the first result.
+    """Sorts pages that are nearly in order. Until the first result is ready, yields an empty page per step, so that the caller can pause.
 
-    The tables are in order of folded names, and views in order of the names themselves. Most often, sorting each page is enough.
+    The tables are sorted by lowercase name, and views by the name as written. Usually, sorting each page is enough.
     """
     runs: list[list[list[R]]] = []
     for page in pages:
@@ -46,7 +46,7 @@ def in_order(pages: Iterable[list[R]], key: Callable[[R], Any]) -> Iterator[list
 
 
 def bounded(page: list[R]) -> Iterator[list[R]]:
-    """The page, or its parts if it has too many bytes. A single record can have more."""
+    """Yields the page, split into parts if it may exceed ``PAGE_BYTES``. A single record can still be larger."""
     if len(page) > 1 and _SIZES[type(page[0])](page) > PAGE_BYTES:
         yield from bounded(page[: len(page) // 2])
         yield from bounded(page[len(page) // 2 :])

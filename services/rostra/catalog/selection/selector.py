@@ -1,6 +1,7 @@
-"""Selects the records of a list, a page in each step. Pure.
+"""Selects the records of a large list from the store, one page per step, with the result that a view would give. Pure.
 
-The iterators begin with shallow copies of the tables, so they show the state at the time of the call that returns them.
+The iterators work on shallow copies of the tables, so they show the state at the time of the call that returned them. A ``Sieve`` applies
+the caller's permissions and the request's conditions to each page.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _ORDER_OF_INSTANCES: Final = attrgetter("node.name", "service.id")
 
 
 class Selector:
-    """One selection, checked and compiled. Raises ``BadRequest``."""
+    """A validated selection with its compiled filter. Raises ``BadRequest`` if it is invalid."""
 
     def __init__(self, selection: Selection, schemas: Schemas) -> None:
         self._selection = selection
@@ -62,11 +63,11 @@ class Selector:
         return (*topics, SERVICES_WITH_INSTANCES) if self._topic == ANY_CHECKS else topics
 
     def count_records(self, store: Store) -> int:
-        """How many records the conditions are applied to."""
+        """Returns how many records the conditions are applied to."""
         return len(store.services) if self._is_by_instances else count_entries(store, self._topic)
 
     def indexes(self, state: CatalogState, caller: Caller) -> Iterator[int]:
-        """The indexes of the views that would give the same list."""
+        """Yields the indexes of the views that would give the same list. The highest is the list's index."""
         if not self._is_by_instances:
             return iter([state.topics.of(topic) for topic in self.topics])
         changed, names = state.topics.capture()[0], list(state.store.name_uses)
@@ -77,12 +78,12 @@ class Selector:
         return chain([state.topics.of(SERVICES_WITH_INSTANCES)], of_services)
 
     def sieve(self, caller: Caller) -> Sieve:
-        """The rules of this selection for a caller."""
+        """Returns the rules of this selection for a caller."""
         limited = caller if visible_set(caller, CATALOG) else None
         return Sieve(limited, self._selection.conditions, self._match, wan_addresses=self._selection.wan_addresses)
 
     def pages(self, store: Store, sieve: Sieve) -> Iterator[list[Any]]:
-        """The records that pass the sieve, in the order of a view. A step without a result yields an empty page."""
+        """Yields the pages of records that pass the sieve, in the order of a view. A step without a result yields an empty page."""
         pages: Iterable[list[Any]]
         match self._topic.kind:
             case TopicKind.NODES:
@@ -107,7 +108,7 @@ class Selector:
         nodes = store.nodes.frozen()
 
         def look_at_nodes() -> Iterator[list[Check]]:
-            """Views would read the nodes too, and report that some are hidden."""
+            """Passes all nodes through the sieve, so that it reports hidden nodes just as a read from views would."""
             for page in cut(nodes):
                 sieve.visible_nodes(page)
                 yield []
@@ -123,7 +124,7 @@ class Selector:
 
 
 def _summed_up(pages: Iterable[list[ServiceInstance]]) -> Iterator[list[ServiceSummary]]:
-    """The summaries of these instances, in any order."""
+    """Yields the summaries of these instances, in any order."""
     tags, counts = dict[str, dict[str, None]](), dict[str, int]()  # unlike sets, dicts of strings are no work for the garbage collector
     for page in pages:
         for instance in page:

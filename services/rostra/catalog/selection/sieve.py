@@ -1,6 +1,6 @@
-"""Applies permissions, conditions and a filter to a page of records, in this order. Pure.
+"""Filters a page of records by the caller's permissions, then by the request's conditions, then by its filter expression. Pure.
 
-The permissions come first, or a filter could tell what hidden records have.
+The permissions come first; otherwise a filter could reveal the contents of hidden records.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ R = TypeVar("R")
 
 
 class Sieve:
-    """The rules of one read. ``caller`` is None if it may see everything. Each method returns the records of a page that pass."""
+    """The filters of one read. ``caller`` is None if everything is visible. Each method returns the records of a page that pass."""
 
     def __init__(self, caller: Caller | None, conditions: Conditions, match: Predicate | None, *, wan_addresses: bool = False) -> None:
         self._caller = caller
@@ -51,17 +51,17 @@ class Sieve:
         return self._matching(self._admitted(page))
 
     def own_checks(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
-        """Applies the filter to the checks of each instance, without those of its node. Instances with none are left out."""
+        """Returns the instances with only their service checks that match the filter. Instances without such a check are omitted."""
         match, found = self._match, []
         for each in self._admitted(page):
-            if match is None and each.checks and each.checks[0].service_id:  # those of the node would come first
+            if match is None and each.checks and each.checks[0].service_id:  # node checks would come first, so there are none
                 found.append(each)
             elif checks := [check for check in each.checks if check.service_id and (match is None or match(check))]:
                 found.append(replace(each, checks=tuple(checks)))
         return found
 
     def checks(self, page: list[Check], node_of: Callable[[str], Node | None], store: Store) -> list[Check]:
-        """``node_of`` finds a node by its folded name. It is called only for conditions on nodes."""
+        """Returns the checks that pass. ``node_of`` finds a node by its lowercase name, and is called only for conditions on nodes."""
         page = self._visible(page, lambda caller, check: sees_check(caller, check, store))
         if self._conditions.node_meta:
             admits = self._conditions.admits_node

@@ -1,6 +1,7 @@
-"""Selects what is small enough for one step: a key, a short list of keys, a service with few instances, or a node.
+"""Serves reads that are small enough for one step: a key, a short list of keys, a service with few instances, or a node.
 
-The gateway of this process calls it directly. ``GetKeys`` and the questions of Watch streams bring the same reads from other processes.
+The gateway in this process calls this module directly. Other processes reach it through ``GetKeys`` and the one-shot reads on Watch
+streams. A result of None means that the read is too large, or needs a full authorization, and must take the ordinary path.
 """
 
 from __future__ import annotations
@@ -23,19 +24,20 @@ from rostra.common.model.small_reads import Found, FoundEntries, Wanted
 from rostra.common.model.topics import Topic, TopicKind
 
 MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
-"""Most bytes of values in one answer, unless it has only one. So a client that takes only 4 MiB gets all values that it can take."""
+"""Maximum size of the values in one response, unless it has only one. A client that accepts only 4 MiB can then get every value that
+fits."""
 MAX_SHARED_BYTES: Final = 64 * 1024
-"""A larger value or list would hold up the other clients."""
+"""Maximum size of one result. A larger value or list would delay the other clients that share the request."""
 MAX_LISTED: Final = 64
-"""Most keys of a short list, and most entries of a small service or node."""
+"""Maximum number of keys in a short list, and of entries in a small service or node."""
 MAX_LOOKED_AT: Final = 512
-"""A response ends when its lists have looked at so many keys, which takes about a millisecond."""
+"""A response is complete when its lists have scanned this many keys, which takes about a millisecond."""
 LIST_AS_KEYS: Final = 8
-"""Finding a list takes as long as looking at so many keys."""
+"""Locating a list takes as long as scanning this many keys."""
 
 
 class SmallReads:
-    """Implements ``NearReads``."""
+    """Serves small reads directly from the catalog's state. Implements ``NearReads``."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._access = parts.access
@@ -70,7 +72,7 @@ class SmallReads:
         return FoundKeys(results, self._reads.contact_after_wait(consistency))
 
     def entries(self, topic: Topic, caller: Caller) -> FoundEntries | None:
-        """What the caller may see of a service, node or address; None if it is large."""
+        """Returns the visible entries of a service, node or address, or None if there are too many."""
         state, name = self._driver.state, topic.name
         store = state.store
         is_node = topic.kind is TopicKind.NODE
@@ -90,7 +92,10 @@ class SmallReads:
         return found if found is not None and _size(found) <= MAX_SHARED_BYTES else None
 
     def _lists_all(self, caller: Caller, prefix: bytes) -> bool:
-        """Only the rules decide. Otherwise the response that a list is long would tell of hidden keys."""
+        """Whether the caller's rules permit listing every key with this prefix.
+
+        Existing keys play no part in this. Otherwise, a response that the list is too long would reveal hidden keys.
+        """
         level = Level.LIST if self._access.key_list_policy else Level.READ
         return caller.permissions[Resource.KEY].allows_all(rule_prefix(prefix), level)
 

@@ -1,7 +1,8 @@
-"""Keeps a command out of the log if no right covers it (``command_rights``). Otherwise anybody could fill the disks of all servers. Pure.
+"""Keeps a command out of the log if it required no permission (see ``command_permissions``). Pure.
 
-Only one such command can change something, as in Consul: that for a query without a name. Its right is to know the ID of the query, or of a
-session.
+Otherwise any client could fill the disks of all servers. Most such commands, such as destroying a session that does not exist, have no
+effect ("idle"), and are handled without the log. The only exception, as in Consul, is a write of an unnamed prepared query, which is
+authorized by knowing the ID of the query or of a session.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from rostra.errors import PermissionDenied
 
 
 def is_idle(command: Command, state: CatalogState) -> bool:
-    """Whether the command would succeed without a change. Raises the error with which it would be refused. ``state`` must be fresh."""
+    """Whether the command would succeed without changing anything. Raises the error with which it would fail. ``state`` must be fresh."""
     check_command(command)
     match command:
         case DestroySession(session_id) if fold(session_id) not in state.store.sessions:

@@ -1,4 +1,7 @@
-"""Reads of keys and sessions. Each response is of one moment, even if it is sent in parts while the state changes."""
+"""Reads keys, lists of keys and read-only transactions from the state.
+
+Each result reflects a single moment, even if it is sent in parts while the state changes.
+"""
 
 from __future__ import annotations
 
@@ -17,25 +20,29 @@ from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, OperationE
 
 PART_KEYS: Final = 256
 PART_BYTES: Final = 256 * 1024
-"""A part of a list ends at the first of both limits. The last value may come on top."""
+"""A part of a list is complete when it reaches either limit. Its last value may exceed the size limit."""
 
 
 class KeyList:
-    """The keys with a prefix at one moment. ``index`` is the log index of the last change of any key with the prefix, deletions included,
-    and at least 1."""
+    """The keys with a prefix at one moment.
+
+    ``index`` is the log index of the last change to any key with the prefix, including deletions, and is at least 1.
+    """
 
     def __init__(self, index: int, records: Iterator[Sequence[KeyValue]]) -> None:
         self.index = index
         self._records = records
 
     def parts(self) -> Iterator[Sequence[KeyValue]]:
-        """The records in order, in parts that each take about a millisecond to find and encode. Among many hidden keys, parts can be
-        empty. Call it once."""
+        """Yields the records in order, in parts that each take about a millisecond to find and encode. Call it only once.
+
+        A part can be empty if many keys are hidden.
+        """
         return self._records
 
 
 def get_key(state: CatalogState, key: bytes) -> FoundKey:
-    """The key, and the index of its last change."""
+    """Returns the key's record, if it exists, and the index of its last change."""
     table = state.store.keys
     record = table.get(key)
     return FoundKey(record, max(1, table.deletions.of(key)) if record is None else record.modify_index)
@@ -47,7 +54,7 @@ def get_keys(state: CatalogState, keys: Iterable[bytes]) -> Iterator[FoundKey]:
 
 
 def prefix_index(state: CatalogState, prefix: bytes) -> int:
-    """The log index of the last change of any key with the prefix, deletions included; at least 1."""
+    """Returns the log index of the last change to any key with the prefix, including deletions. It is at least 1."""
     return max(1, state.store.keys.index_below(prefix))
 
 
@@ -61,9 +68,11 @@ def list_keys(
     limit: int = 0,
     sees: Callable[[bytes], bool] | None = None,
 ) -> KeyList:
-    """The keys with the prefix, from the one after ``after`` on, at most ``limit`` if it is not 0. ``names_only`` leaves out everything but
-    the keys; then ``separator`` cuts each key after its first occurrence behind the prefix, and equal results are there once. Keys that
-    ``sees`` refuses count as missing."""
+    """Returns the keys with the prefix that sort after ``after``: at most ``limit``, or all if ``limit`` is 0.
+
+    ``names_only`` omits everything but the names. With it, ``separator`` truncates each name after the separator's first occurrence behind
+    the prefix, and duplicates are merged. Keys for which ``sees`` returns False are skipped.
+    """
     table = state.store.keys.below(prefix)
     if names_only and separator:
         found: Iterable[KeyValue | None] = cut_names(table, prefix, separator, after, sees)
@@ -79,7 +88,8 @@ def list_keys(
 
 
 def few_keys(state: CatalogState, wanted: KeyPrefix, most: int) -> FoundKey | None:
-    """``list_keys`` in one piece, for a reader that may see all keys with the prefix. None if the list has more than ``most``."""
+    """Like ``list_keys``, but in one piece, for a caller that may see all keys with the prefix. Returns None if there are more than
+    ``most``."""
     prefix, keys = wanted.prefix, state.store.keys
     if wanted.names_only and wanted.separator:
         names = list(islice(filter(None, cut_names(keys.below(prefix), prefix, wanted.separator, b"", None)), most + 1))
@@ -97,13 +107,16 @@ def is_read_only(transaction: Transaction) -> bool:
 
 
 def read_transaction(state: CatalogState, transaction: Transaction) -> TransactionResult:
-    """The result of a transaction that only reads."""
+    """Returns the result of a read-only transaction."""
     assert is_read_only(transaction), "a transaction that writes must be in the log"
     return run(state.store, Moment(state.applied_index, state.time_ns), transaction)
 
 
 def read_transaction_in_parts(state: CatalogState, transaction: Transaction) -> Iterator[TransactionResult]:
-    """``read_transaction`` without a limit for the size, as of the time of the call. If it fails, the only part has the errors."""
+    """Like ``read_transaction``, but in parts and without a size limit. The parts reflect the time of the call.
+
+    If the transaction fails, there is a single part with the errors.
+    """
     found: list[Iterable[Record]] = []
     errors: list[OperationError] = []
     for number, operation in enumerate(transaction.operations):
@@ -117,7 +130,7 @@ def read_transaction_in_parts(state: CatalogState, transaction: Transaction) -> 
 
 
 def _results(records: Iterable[Record]) -> Iterator[TransactionResult]:
-    """Each record of the catalog is a part of its own, because its size is not known."""
+    """Groups the records into parts. Each node, service or check gets its own part, because its size is unknown."""
     for are_keys, group in groupby(records, lambda record: isinstance(record, KeyValue)):
         if are_keys:
             yield from (TransactionResult(tuple(part)) for part in _parts(cast("Iterator[KeyValue]", group), 0))
@@ -126,7 +139,7 @@ def _results(records: Iterable[Record]) -> Iterator[TransactionResult]:
 
 
 def _whole_parts(records: Iterator[KeyValue]) -> Iterator[Sequence[KeyValue]]:
-    """``_parts`` if no key is hidden. It has no step for each key, unless the keys are large."""
+    """A faster ``_parts`` for when no key is hidden. It avoids a step per key, unless the keys are large."""
     while part := list(islice(records, PART_KEYS)):
         if sum([len(each.key) + len(each.value) for each in part]) < PART_BYTES:
             yield part
@@ -135,7 +148,7 @@ def _whole_parts(records: Iterator[KeyValue]) -> Iterator[Sequence[KeyValue]]:
 
 
 def _parts(records: Iterable[KeyValue | None], limit: int) -> Iterator[Sequence[KeyValue]]:
-    """``None`` stands for a hidden key: it takes time too, but no room."""
+    """Groups records into parts. A ``None`` is a hidden key: it counts toward a part's work limit, but is not included."""
     part: list[KeyValue] = []
     size = looked_at = found = 0
     for record in records:

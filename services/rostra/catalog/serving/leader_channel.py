@@ -1,4 +1,4 @@
-"""The channel to the leader, for requests that only the leader can answer."""
+"""Connects a follower to the current leader, for requests that only the leader can serve."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class LeaderChannel:
-    """Makes the channel to the present leader, and keeps it until another server leads."""
+    """Opens a channel to the current leader, and keeps it until the leader changes."""
 
     def __init__(self, identity: Identity, leadership: LeadershipWatch, connect: ConnectElsewhere, hold_s: float) -> None:
         self._hold_s = hold_s
@@ -30,11 +30,11 @@ class LeaderChannel:
 
     @property
     def is_here(self) -> bool:
-        """Whether this server leads."""
+        """Whether this server is the leader."""
         return self._leadership.current.is_leader
 
     async def get(self) -> aio.Channel:
-        """The channel to the leader. Raises ``NoLeader`` if none is known."""
+        """Returns the channel to the leader. Raises ``NoLeader`` if none is known."""
         address = self._leadership.current.leader_address
         if not address:
             raise NoLeader
@@ -46,8 +46,11 @@ class LeaderChannel:
     async def ask(
         self, here: Callable[[], Awaitable[T]], there: Callable[[aio.Channel], Awaitable[T]], timeout_s: float | None = None
     ) -> T:
-        """Calls ``here`` if this server leads, else ``there``. During an election, or if the leader does not answer in time, tries again
-        for ``timeout_s`` (default and maximum: the hold time). The request must have the same effect if it is repeated."""
+        """Calls ``here`` if this server is the leader, otherwise ``there`` with a channel to the leader.
+
+        During an election, or if the leader does not respond in time, retries for ``timeout_s``, whose default and maximum is ``hold_s``.
+        The request must be idempotent.
+        """
         until = asyncio.get_running_loop().time() + (self._hold_s if timeout_s is None else min(timeout_s, self._hold_s))
         while True:
             try:

@@ -1,4 +1,4 @@
-"""The parts of a catalog that its servicers share."""
+"""The components of a catalog that its gRPC servicers share."""
 
 from __future__ import annotations
 
@@ -21,21 +21,25 @@ from rostra.common.model.identity import Identity
 
 
 class CatalogParts(Struct, frozen=True, kw_only=True):
-    """``reads`` waits until the state of ``driver`` is fresh enough for a read. ``writes`` proposes commands, and checks no permissions:
-    ``access`` knows what a request may do. ``audit`` records the writes of clients."""
+    """The shared components, which every servicer receives."""
 
     identity: Identity
     access: AccessControl
+    """Resolves a request's token to its permissions."""
     audit: AuditLog
+    """Records the writes of clients."""
     tokens: TokenTopics
     token_watches: TokenWatches
     driver: CatalogDriver
+    """Applies the log, and holds the state."""
     reads: ReadRounds
+    """Waits until the driver's state is fresh enough for a read."""
     writes: CommandWriter
+    """Proposes commands. It checks no permissions."""
     leadership: LeadershipWatch
     leader: LeaderChannel
     datacenters: DatacenterRouter
     cluster_secrets: Callable[[], ClusterSecrets | None] = lambda: None
-    """Returns the keys of the cluster, for a backup. None unless it is a secure cluster."""
+    """Returns the cluster secrets (the CA and the gossip keys) for a backup, or None unless this is a secure cluster."""
     seal_to: str = ""
-    """The setting ``backup.seal_to``."""
+    """The setting ``backup.seal_to``: the public key to which backups are encrypted."""

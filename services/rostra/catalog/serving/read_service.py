@@ -1,4 +1,8 @@
-"""What the reads of all servicers share: wait until the state is fresh and has changed, and say how fresh the response is."""
+"""The steps that the reads of all servicers share.
+
+They wait until the state is fresh enough and, for a blocking query, until it has changed. They also resolve the caller, and describe how
+fresh the response is. A ``Contact`` says whether a leader is known, and how long ago it confirmed this server's state.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ CONFIRMED: Final = Contact(known_leader=True)
 
 
 class FreshReads:
-    """Reads of the driver's state, as fresh as the caller demands. After each method, read the state before the next await."""
+    """Makes the driver's state as fresh as a read requires. After each method, read the state before the next await."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._access = parts.access
@@ -31,7 +35,7 @@ class FreshReads:
         self._leadership = parts.leadership
 
     async def wait(self, consistency: Consistency, timeout_s: float | None = None) -> None:
-        """Returns when the state is fresh enough, without a turn of the event loop if it is so already. Raises ``NoLeader``."""
+        """Returns when the state is fresh enough, without yielding to the event loop if it already is. Raises ``NoLeader``."""
         read_index = self._reads.local_read_index(consistency)
         if not 0 < read_index <= self._driver.applied.index:
             await self._reads.wait_until_fresh(consistency, timeout_s, read_index)
@@ -41,7 +45,7 @@ class FreshReads:
             raise NotReady(RESTORING)
 
     def is_fresh(self, consistency: Consistency) -> bool:
-        """Whether ``wait`` would return at once. A stale read also needs a state that has replayed the log since the start."""
+        """Whether ``wait`` would return immediately. A stale read also needs a state that has replayed the log since the start."""
         driver = self._driver
         if not driver.cluster_id or driver.awaits_restore:
             return False
@@ -50,13 +54,15 @@ class FreshReads:
         return 0 < self._reads.local_read_index(consistency) <= driver.applied.index
 
     async def caller(self, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
-        """Who the request acts for. By default, a right that was granted or revoked through any server counts at once."""
+        """Returns the request's caller. By default, a permission that was granted or revoked through any server takes effect
+        immediately."""
         if self._access.is_on:
             await self.wait(consistency, timeout_s(header))
         return await self._access.caller()
 
     async def caller_despite_outage(self, header: common_pb2.RequestHeader) -> Caller:
-        """``caller`` for operations that must work without a leader, such as gossip. The local state decides while none is known."""
+        """Like ``caller``, for operations that must work without a leader, such as those on gossip. While none is known, the local state
+        decides."""
         return await self.caller(header, Consistency.DEFAULT if self._leadership.current.leader else Consistency.STALE)
 
     async def wait_for_change(
@@ -66,15 +72,17 @@ class FreshReads:
         topics: Callable[[], Sequence[Topic]],
         index: Callable[[], int],
     ) -> common_pb2.ReadMeta:
-        """``wait``, and for a blocking query until ``index`` is above that of the caller. A change of ``index`` always touches one of
-        ``topics``. Returns the freshness of the response."""
+        """Like ``wait``, but a blocking query also waits until ``index()`` exceeds the caller's index. Returns the response's metadata.
+
+        ``index()`` must change only together with one of ``topics``.
+        """
         consistency = consistency_from_proto(options.consistency)
         await self.wait(consistency, timeout_s)
         if options.wait_index:
             try:
                 async with asyncio.timeout(wait_s(options)):
                     if consistency is Consistency.STALE and options.wait_index > self._driver.state.applied_index:
-                        with suppress(Unavailable):  # this server may only lag
+                        with suppress(Unavailable):  # this server may merely be lagging
                             await self.wait(Consistency.DEFAULT)
                     seen = min(options.wait_index, index())  # a higher index is from before a rebuild of the cluster
                     while True:
@@ -87,14 +95,17 @@ class FreshReads:
         return self.meta(index(), consistency)
 
     async def changed(self, *topics: Topic) -> None:
-        """Waits until one of the topics or the caller's permissions may have changed. An expired token is removed only later."""
+        """Waits until one of the topics, or the caller's permissions, may have changed.
+
+        Also returns when the caller's token expires, because its record is removed only later.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(self._access.recheck_in_s()):
                 await self._driver.publications.changed((*topics, ACCESS_TOPIC))
 
     @asynccontextmanager
     async def waking(self, event: asyncio.Event, *topics: Topic) -> AsyncIterator[None]:
-        """For a watch: sets ``event`` whenever one of the topics, a right or the leader changes during the block."""
+        """Sets ``event`` whenever one of the topics, a permission or the leader changes during the block. For use by watches."""
 
         async def wake() -> None:
             while True:
@@ -110,16 +121,18 @@ class FreshReads:
             forget()
 
     async def wait_for_leader(self, consistency: Consistency, timeout_s: float | None) -> None:
-        """``wait`` if no leader is known. A watch must end then: its silence would say that nothing has changed."""
+        """Calls ``wait`` if no leader is known. A watch must then fail, because its silence would imply that nothing has changed."""
         if not self._leadership.current.leader:
             await self.wait(consistency, timeout_s)
 
     def contact_after_wait(self, consistency: Consistency) -> Contact:
-        """How fresh a response is that is read right after ``wait``. Unless it is stale, the leader has just confirmed it."""
+        """Returns the freshness of a response that is read right after ``wait``. Unless the read is stale, the leader has just confirmed
+        it."""
         return self._contact() if consistency is Consistency.STALE else CONFIRMED
 
     def meta(self, index: int, consistency: Consistency, contact: Contact | None = None, *, may_hide: bool = False) -> common_pb2.ReadMeta:
-        """Describes a response that was read just now, and last changed at ``index``. ``contact``: by default that of this moment."""
+        """Returns the metadata of a response that was read just now and last changed at ``index``. ``contact`` defaults to the current
+        one."""
         contact = contact or self._contact()
         return common_pb2.ReadMeta(
             index=index,
@@ -134,5 +147,5 @@ class FreshReads:
 
 
 def timeout_s(header: common_pb2.RequestHeader) -> float | None:
-    """The time limit in the header of a request, if it has one."""
+    """Returns the timeout in a request's header, or None if it has none."""
     return header.timeout_ms / 1000 or None

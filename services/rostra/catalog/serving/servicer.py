@@ -1,4 +1,4 @@
-"""The base of the servicers that answer single requests."""
+"""The base class of the catalog's gRPC servicers, which gives them access to the state and to the shared components."""
 
 from __future__ import annotations
 
@@ -9,8 +9,11 @@ from rostra.catalog.serving.write_service import ClientWrites
 
 
 class Servicer:
-    """``_writes`` checks the permissions of the caller and records the write; ``_commands`` does neither. ``in_any_datacenter`` needs
-    ``datacenters``."""
+    """Holds the components that a servicer uses.
+
+    ``_writes`` checks the caller's permissions and records the write in the audit log; ``_commands`` does neither. ``datacenters`` is
+    public because the decorator ``in_any_datacenter`` uses it.
+    """
 
     def __init__(self, parts: CatalogParts) -> None:
         self.datacenters = parts.datacenters

@@ -1,5 +1,7 @@
-"""What a caller may read by a transaction. Like in Consul, a result that it may not see is missing, and the positions of the others shift.
-Pure."""
+"""Limits a transaction's reads to what the caller may see. Pure.
+
+As in Consul, a hidden record is omitted from the results, and the positions of the others shift.
+"""
 
 from __future__ import annotations
 
@@ -24,27 +26,32 @@ from rostra.common.model.keys import (
 )
 
 _FIND_NOTHING: Final = KeyOperation(KeyVerb.GET_TREE, b"\xff\x00rostra: no key begins like this")
-"""Takes the place of an operation, so that the others keep their numbers."""
+"""A read that never finds anything. It replaces an operation, so that the others keep their numbers."""
 
 
 def without_clues(transaction: Transaction, caller: Caller) -> Transaction:
-    """The same transaction, without the reads that can find nothing that the caller may see. Their errors would tell that there is no such
-    record, or how large it is."""
+    """Returns the transaction without the reads that cannot find anything visible to the caller.
+
+    Their errors would reveal that a record does not exist, or how large it is.
+    """
     if caller.may_write_all:
         return transaction
     return Transaction(tuple(_FIND_NOTHING if _is_blind(operation, caller) else operation for operation in transaction.operations))
 
 
 def visible_result(result: TransactionResult, caller: Caller, store: Store) -> TransactionResult:
-    """The result without the records that the caller may not see."""
+    """Returns the result without the records that the caller may not see."""
     if caller.may_write_all:
         return result
     return TransactionResult(tuple(record for record in result.results if _sees(caller, record, store)), result.errors)
 
 
 def _is_blind(operation: Operation, caller: Caller) -> bool:
-    """Depends on the permissions alone. An ID does not tell the name that the rules are about, so a caller that may read some names keeps
-    its read by ID: the transaction must still fail if its own service is missing."""
+    """Whether the operation is a read that cannot return anything visible to the caller, judging only by its permissions.
+
+    Rules apply to names, which an ID does not reveal. A caller that may read some names therefore keeps its reads by ID: the transaction
+    must still fail if the caller's own service is missing.
+    """
     match operation:
         case KeyOperation(KeyVerb.GET | KeyVerb.GET_OR_EMPTY, key):
             return bool(key) and not sees_key(caller, key)
@@ -63,7 +70,7 @@ def _is_blind(operation: Operation, caller: Caller) -> bool:
 
 
 def _sees(caller: Caller, record: KeyValue | Node | Service | Check, store: Store) -> bool:
-    """Unlike in a list, a service and its checks need no right on their node."""
+    """Whether the caller may see the record. Unlike in a list, a service and its checks need no permission on their node."""
     match record:
         case KeyValue():
             return sees_key(caller, record.key)

@@ -1,4 +1,7 @@
-"""What the unary writes of all servicers share: check what the caller may do, then propose the command."""
+"""The steps that the writes of all servicers share: check the caller's permissions, propose the command, and record it in the audit log.
+
+A command that required no permission, such as destroying an unknown session, is kept out of the log where possible (see ``idle_commands``).
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ from rostra.v1 import common_pb2
 
 
 class ClientWrites:
-    """Writes of clients. The servers' own work uses ``CommandWriter`` directly, and needs no right."""
+    """Authorizes and proposes the writes of clients. The servers' own writes use ``CommandWriter`` directly, and need no permission."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._access = parts.access
@@ -35,7 +38,7 @@ class ClientWrites:
         self._writes = parts.writes
 
     async def write(self, command: Command, header: common_pb2.RequestHeader) -> int:
-        """``CommandWriter.write`` for the caller. Raises ``PermissionDenied`` if it may not propose the command."""
+        """Like ``CommandWriter.write``, on behalf of the caller. Raises ``PermissionDenied`` if the caller may not propose the command."""
         with self._audit.record(command, header.request_id) as recording:
             caller = await self._reads.caller(header)
             author = client_author(caller.accessor_id, IS_SYNC.get())
@@ -44,8 +47,11 @@ class ClientWrites:
         return index
 
     def admit(self, command: Command, caller: Caller, request_id: bytes) -> Command | None:
-        """The command to propose for the caller; None if no right covers it, which only ``answer`` can handle. Raises
-        ``PermissionDenied``, also if the request is a repeated one: its ID is no right."""
+        """Authorizes a command, and returns it as it must be proposed.
+
+        Returns None if it required no permission; only ``answer`` can handle that. Raises ``PermissionDenied`` even for a repeated request,
+        because knowing a request ID grants nothing.
+        """
         state = self._driver.state
         if isinstance(command, Transaction):
             command = with_nodes_by_name(command, state.store)
@@ -55,7 +61,8 @@ class ClientWrites:
     async def answer(
         self, command: Command, caller: Caller, author: Author, request_id: bytes, timeout_s: float | None, tell: Tell, trace: str
     ) -> None:
-        """Does a write of a stream that ``admit`` has left open. Calls ``tell`` once, also if it is cancelled."""
+        """Performs a write from a stream that ``admit`` could not decide, once the state is fresh. Calls ``tell`` exactly once, even if
+        cancelled."""
         outcome, step = CLIENT_LEFT, begin("catalog", "check rights", trace) if trace else Step("")
         STEP.set(step)
         try:
@@ -75,7 +82,7 @@ class ClientWrites:
             check_command(command, caller, self._driver.state.store)
 
     def permits_now(self, command: Command) -> bool:
-        """Whether the present state, which may be behind, has a right of the caller for the command. The leader must still ``check``."""
+        """Whether the caller may propose the command according to the local state, which may be behind. The leader must still ``check``."""
         caller = self._access.caller_now(TOKEN.get())
         try:
             return caller is not None and check_command(command, caller, self._driver.state.store)
@@ -83,7 +90,8 @@ class ClientWrites:
             return False
 
     async def _write(self, command: Command, caller: Caller, author: Author, request_id: bytes, timeout_s: float | None) -> int:
-        """The state must be fresh: a record that is not here yet would need no right."""
+        """Authorizes and proposes the command. The state must be fresh, because a record that is still missing here would need no
+        permission."""
         admitted, state = self.admit(command, caller, request_id), self._driver.state
         if admitted is None:
             admitted = _discreet(command, caller)
@@ -97,7 +105,8 @@ def _discreet(command: Command, caller: Caller) -> Command:
 
 
 class OpenWriter:
-    """Writes of the roles in this process, while there is neither access control nor an audit log."""
+    """Proposes the writes of the roles in this process without any checks. Used only while access control and the audit log are both
+    off."""
 
     def __init__(self, writes: CommandWriter) -> None:
         self._writes = writes
@@ -107,13 +116,13 @@ class OpenWriter:
 
 
 class NearWriter:
-    """Writes of the roles in this process, which act for the token of their task."""
+    """Authorizes and proposes the writes of the roles in this process, each with the token of its task."""
 
     def __init__(self, writes: ClientWrites) -> None:
         self._writes = writes
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
-        """``ClientWrites.write`` without a header."""
+        """Like ``ClientWrites.write``, but without a request header."""
         timeout_ms = 0 if timeout_s is None else milliseconds(timeout_s)
         try:
             return await self._writes.write(command, common_pb2.RequestHeader(request_id=request_id, timeout_ms=timeout_ms))

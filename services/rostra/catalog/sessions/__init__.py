@@ -1,6 +1,6 @@
-"""Sessions for clients.
+"""The server side of sessions and of leader elections for clients.
 
-``servicer``  SessionService; ``election`` is one candidate for a lock
-``renewals``  keeps the sessions of open streams alive
-``expiry``    ends sessions that are not renewed; ``timers`` says when, with a ``timer_queue``; pure
+``servicer``  implements SessionService; ``election`` runs one candidate for a lock
+``renewals``  sends the renewals of the sessions of open streams to the leader in batches
+``expiry``    destroys sessions that are not renewed; ``timers`` calculates their deadlines with a ``timer_queue`` (both are pure)
 """

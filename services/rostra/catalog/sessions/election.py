@@ -1,7 +1,7 @@
-"""One candidate in the election of a key: keeps its session alive, and holds the lock while it can.
+"""Runs one candidate in a leader election on a key, for the ``Elect`` stream: renews its session, and holds the lock while it can.
 
-A leader must know that it no longer leads before another server lets somebody else lead. So the candidate counts its time to live from the
-moment when it asked for the renewal; the leader of the cluster counts it from the moment when it got the request, which is later.
+An elected candidate must know that it no longer leads before another server lets a different candidate lead. The candidate therefore counts
+its TTL from the moment when it sent the renewal. The Raft leader counts it from the moment when it received the renewal, which is later.
 """
 
 from __future__ import annotations
@@ -26,11 +26,10 @@ from rostra.errors import BadRequest, Conflict, NotFound, RostraError
 TRY_AGAIN_S: Final = 0.25
 """Pause after a lock was refused although nobody holds it, or after a request failed."""
 RENEWALS: Final = 3
-"""In each time to live."""
 
 
 class Standing(Struct, frozen=True):
-    """The place of a candidate. ``lock_index`` is its fencing token; 0 while it does not lead."""
+    """The status that is sent to a candidate's client. ``lock_index`` is its fencing token, or 0 while it does not lead."""
 
     leads: bool
     lock_index: int = 0
@@ -38,7 +37,10 @@ class Standing(Struct, frozen=True):
 
 
 class Candidate:
-    """``write`` proposes a command and returns when this server has applied it. ``renew`` renews a session."""
+    """One client's candidacy for the lock on a key.
+
+    ``write`` proposes a command and returns when this server has applied it. ``renew`` renews a session.
+    """
 
     def __init__(
         self,
@@ -58,15 +60,16 @@ class Candidate:
         self._renew = renew
         self._ttl_s = parse_duration(session.ttl)
         self._safe_until = 0.0
-        """Set by the first renewal: it is not known when the leader began to count for the new session."""
+        """The loop time until which the session cannot expire. Only the first renewal sets it, because it is not known when the Raft leader
+        started the timer of the new session."""
         self._locking: asyncio.Task[None] | None = None
-        """The write that is on its way. It outlives the stream, because ``end`` must come after it."""
+        """The lock write that is in flight. It outlives the stream, because the writes of ``end`` must come after it."""
         self._wake = asyncio.Event()
         self._ends_with: RostraError | None = None
         self._leaving = False
         self._may_act_as_leader = False
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        """Done when the session was ended, or could not be."""
+        """Done when the session has been destroyed, or the attempt has failed."""
 
     def set_value(self, value: bytes) -> None:
         """Changes the value that the key has while the candidate leads."""
@@ -74,12 +77,12 @@ class Candidate:
         self._wake.set()
 
     def leave(self, error: RostraError | None = None) -> None:
-        """Ends ``run``, with ``error`` if there is one, after the candidate was told that it does not lead."""
+        """Makes ``run`` yield a status without leadership and then exit. It raises ``error`` if one is given."""
         self._leaving, self._ends_with = True, error
         self._wake.set()
 
     async def run(self) -> AsyncGenerator[Standing, None]:
-        """Yields each new standing. Raises ``Conflict`` when the session has ended."""
+        """Yields the status whenever it changes. Raises ``Conflict`` if the session no longer exists."""
         told: Standing | None = None
         async with StreamTasks() as tasks:
             tasks.start(self._keep_session(), "catalog: election, session")
@@ -105,8 +108,11 @@ class Candidate:
                         await self._wake.wait()
 
     async def end(self) -> None:
-        """Ends the session. Gives the lock back before, so that the next leader need not wait for the lock delay, unless the stream broke
-        after the candidate was told that it leads: it may go on for a while as if it led."""
+        """Destroys the session.
+
+        The lock is released first, so that the next leader need not wait for the lock delay. The exception is a stream that broke after the
+        client was notified that it leads: that client may continue to act as the leader for a while.
+        """
         try:
             if self._locking is not None:
                 await self._locking
@@ -115,7 +121,7 @@ class Candidate:
                     await self._write(KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id))
             await self._write(DestroySession(self._session.id))
         except RostraError:
-            pass  # the session ends by itself when its time to live is over
+            pass  # the session expires automatically after its TTL
         finally:
             if not self.ended.done():
                 self.ended.set_result(None)
@@ -141,14 +147,15 @@ class Candidate:
         return Standing(leads, record.lock_index if leads else 0, record.value)
 
     def _wants_to_lock(self) -> bool:
-        """Whether the key is free, or is the candidate's and has an old value."""
+        """Whether a lock write is needed: the key is free, or this candidate holds it with an outdated value."""
         record = self._record
         if record is None or not record.session:
             return self._is_safe
         return record.session == self._session.id and record.value != self._value
 
     async def _lock(self) -> None:
-        """Runs beside ``run``, which must tell the end of the lead in time, however long a write takes."""
+        """Tries once to acquire the lock. Runs in its own task, because ``run`` must report a loss of leadership in time, however long a
+        write takes."""
         try:
             await self._write(KeyOperation(KeyVerb.LOCK, self._key, self._value, session=self._session.id))
         except BadRequest as error:  # a retry cannot succeed

@@ -1,7 +1,11 @@
-"""Ends sessions that were not renewed in time, while this server leads.
+"""Expires sessions that were not renewed within their TTL. Runs only while this server is the leader.
 
-Only the time counts in which this leader could renew. While any timer runs, it tries the steps of a renewal every ``PROBE_S``, and directly
-before it ends a session. If that is late, because the process stood still or the state was not fresh, the timers stood still too.
+Only time in which this leader could have served a renewal counts against a TTL. To measure that time, the leader probes itself: it runs the
+steps of a renewal every ``PROBE_S`` while any timer runs, and immediately before it expires a session. If a probe is late, because the
+process stalled or the state was not fresh, the timers are paused for the same time.
+
+A virtual node holds the instances that were registered without an agent. Their renewals may pass through a replica (a gateway process that
+belongs to no node), so their timers also slow down while a replica lags.
 """
 
 from __future__ import annotations
@@ -24,34 +28,35 @@ from rostra.errors import NotFound, NotLeader, RostraError
 log = logging.getLogger("rostra.catalog")
 
 LOOK_S: Final = 0.05
-"""Shortest time between two looks at the list of sessions, so that many new ones cost one look."""
+"""Shortest time between two scans of the sessions, so that many new sessions cost one scan."""
 TRY_AGAIN_S: Final = 0.5
-"""Pause after a session could not be ended."""
+"""Pause after a session could not be destroyed."""
 PROBE_S: Final = 0.5
 LATE_S: Final = 0.25
-"""A probe that is later than this shows a time without service."""
+"""A probe that is late by more than this indicates an outage, in which renewals could not be served."""
 OUTAGE_S: Final = 5.0
-"""After so long without service, clients must connect again. So all timers start again, as with a new leader."""
+"""After an outage of this length, clients must reconnect. All timers then restart, as they do with a new leader."""
 SLOW_RATE: Final = 0.2
-"""The speed of the timers of virtual nodes while a replica is behind. At 0, one bad replica could keep dead instances passing for ever."""
+"""The relative speed of the timers of virtual nodes while a replica lags. At 0, one faulty replica could keep dead instances passing
+forever."""
 
 
 class LeaderTimers(Protocol):
-    """The other timers of virtual nodes."""
+    """The leader's timers for virtual nodes and their checks, which run on the same clock as the session timers."""
 
     def restart(self) -> None: ...
 
     def is_behind(self) -> bool:
-        """Whether heartbeats and renewals may be held up on their way to this leader."""
+        """Whether heartbeats and renewals may be delayed on their way to this leader."""
         ...
 
     def step(self, store: Store, term: int, now: float) -> float | None:
-        """Starts what is due. Returns the time of the next step; None: not before a node changes."""
+        """Starts the work that is due. Returns the time of the next step, or None if nothing is due until a node changes."""
         ...
 
 
 class SessionExpiry:
-    """The timers of the leader. ``multiplier``: a session ends after this many times its time to live."""
+    """Runs the session timers on the leader. A session expires after ``multiplier`` times its TTL."""
 
     def __init__(self, parts: CatalogParts, others: LeaderTimers, multiplier: float = CONSUL_MULTIPLIER) -> None:
         self._others = others
@@ -61,15 +66,17 @@ class SessionExpiry:
         self._leadership = parts.leadership
         self._timers = SessionTimers(multiplier, lambda session: session.node.lower() in self._driver.state.store.virtual.nodes)
         self._term = 0
-        """The term in which the timers run; 0: this server does not lead."""
+        """The term in which the timers run, or 0 if this server does not lead."""
         self._lost_s = 0.0
-        """The sum of the times without service. The clock of the timers is behind that of the event loop by so much."""
+        """The total length of all outages. The clock of the timers lags behind the clock of the event loop by this amount."""
         self._ending: set[tuple[str, int]] = set()
-        """The ID and create index of each session whose expiry is being written. A renewal cannot recall that write."""
+        """The ID and create index of each session whose expiry is being written. A renewal cannot cancel that write."""
 
     async def renew(self, session_id: str) -> tuple[Session, float | None]:
-        """Starts the time to live of a session again. Returns the session and the seconds until it ends. Raises ``NotFound``, or
-        ``NotLeader``. The lease of the leader shows that no other server ends the session meanwhile."""
+        """Restarts the TTL of a session. Returns the session and the seconds until it expires.
+
+        Raises ``NotFound`` or ``NotLeader``. The leader's lease guarantees that no other server expires the session in the meantime.
+        """
         await self._be_fresh()
         return self._renew_now(session_id)
 
@@ -99,7 +106,7 @@ class SessionExpiry:
         return self.now() - self._timers.slowed_s
 
     async def renew_all(self, session_ids: Iterable[str]) -> set[str]:
-        """Renews many sessions as ``renew`` does. Returns the IDs of those that have ended."""
+        """Renews many sessions as ``renew`` does. Returns the IDs of those that no longer exist."""
         await self._be_fresh()
         ended: set[str] = set()
         for session_id in session_ids:
@@ -132,7 +139,7 @@ class SessionExpiry:
             forget()
 
     async def _lead(self, term: int) -> None:
-        """Returns when this server no longer leads in that term."""
+        """Runs the timers, and returns when this server no longer leads in that term."""
         await self._reads.wait_until_fresh(Consistency.DEFAULT)
         wake = asyncio.Event()
         forget = self._leadership.listen(wake.set)
@@ -166,7 +173,7 @@ class SessionExpiry:
             forget()
 
     async def _probe(self, due_at: float) -> None:
-        """Waits until a renewal would succeed, and takes the time beyond ``due_at`` off the timers."""
+        """Waits until a renewal would succeed. The delay beyond ``due_at`` does not count against the timers."""
         await self._be_fresh()
         late_s = asyncio.get_running_loop().time() - due_at
         if late_s > OUTAGE_S:
@@ -182,11 +189,11 @@ class SessionExpiry:
 
     async def _watch_sessions(self, wake: asyncio.Event) -> None:
         while True:
-            wake.set()  # also at first: a session may have begun between the first look and the start of this task
+            wake.set()  # also at the start: a session may have been created between the first scan and the start of this task
             await self._driver.publications.changed((SESSIONS_TOPIC, NODES))
 
     async def _end(self, overdue: list[str], term: int) -> list[str]:
-        """Ends these sessions. Returns those that must be tried again."""
+        """Destroys these sessions. Returns the IDs of those that must be retried."""
         sessions = [self._driver.state.store.sessions.get(session_id) for session_id in overdue]
         commands = [self._writes.write(DestroySession(session_id), only_in_term=term, author=EXPIRY) for session_id in overdue]
         self._ending = {(each.id, each.create_index) for each in sessions if each is not None}

@@ -1,5 +1,8 @@
-"""Renews the sessions of programs on the leader. Those that a server has to renew in a short time go in one request: each program reports
-every few seconds, and a call costs the leader more than the renewal itself."""
+"""Renews the sessions of registered applications at the leader, in batches.
+
+The renewals that a follower collects within a short time are sent in one request, because each application reports every few seconds and a
+call costs the leader more than the renewal itself.
+"""
 
 from __future__ import annotations
 
@@ -15,26 +18,26 @@ from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.errors import NotFound, RostraError
 
 GATHER_S: Final = 0.05
-"""How long a renewal waits for others. A session lives for seconds after it."""
+"""How long a renewal waits for others to join its batch. This is safe because a session lives for seconds longer."""
 RENEW_S: Final = 2.0
-"""How long the leader may take to answer."""
+"""How long the leader may take to respond."""
 
 Renewals: TypeAlias = dict[str, asyncio.Future[None]]
-"""By session ID."""
+"""The futures of pending renewals, by session ID."""
 
 
 class SessionRenewals:
-    """Collects renewals while ``run`` runs."""
+    """Collects renewals, which ``run`` sends to the leader."""
 
     def __init__(self, expiry: SessionExpiry, leader: LeaderChannel) -> None:
         self._expiry = expiry
         self._leader = leader
         self._waiting: dict[str, Renewals] = {}
-        """By token: the leader decides by it too."""
+        """The pending renewals by ACL token, because the leader authorizes each batch by its token."""
         self._news = asyncio.Event()
 
     async def renew(self, session_id: str) -> None:
-        """Starts the time to live of a session again. Raises ``NotFound`` if it has ended, and ``NoLeader`` after the hold time."""
+        """Restarts the TTL of a session. Raises ``NotFound`` if it no longer exists, and ``NoLeader`` if no leader is found in time."""
         if self._leader.is_here:
             await self._expiry.renew(session_id)
             return
@@ -42,7 +45,7 @@ class SessionRenewals:
         if session_id not in renewals:
             renewals[session_id] = asyncio.get_running_loop().create_future()
             self._news.set()
-        await asyncio.shield(renewals[session_id])  # another stream of the same program may wait for it too
+        await asyncio.shield(renewals[session_id])  # another stream of the same application may wait for it too
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -82,4 +85,4 @@ class SessionRenewals:
 
 def _fail(renewal: asyncio.Future[None], error: RostraError) -> None:
     renewal.set_exception(error)
-    renewal.exception()  # the stream that waited for it may be gone: then nobody else looks, and asyncio would complain
+    renewal.exception()  # marks it as retrieved: the waiting stream may be gone, and asyncio would log an error

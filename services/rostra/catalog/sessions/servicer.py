@@ -1,4 +1,7 @@
-"""SessionService: sessions, and elections that hold a lock while a stream is open. Converts between proto and domain types."""
+"""Implements the gRPC SessionService: sessions, and elections that hold a lock while a stream is open.
+
+Converts between protobuf messages and domain types. Followers forward renewals to the leader, which alone runs the session timers.
+"""
 
 from __future__ import annotations
 
@@ -46,12 +49,12 @@ from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
 
 RENEW_S: Final = 2.0
-"""How long the leader may take to answer a renewal that another server passes on."""
+"""How long the leader may take to respond to a renewal that another server forwards."""
 NEW_MEMBER_S: Final = 2.0
-"""How long a new session waits for the leader to register the ``serfHealth`` of a member."""
+"""How long a new session waits for the leader to register the ``serfHealth`` check of a node that has just joined."""
 MAX_TTL_S: Final = 86_400.0
 STOP_S: Final = 1.0
-"""How long a stopping catalog waits until the locks of elections are given back."""
+"""How long a stopping catalog waits until the locks of elections are released."""
 
 
 class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
@@ -78,8 +81,8 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def RenewSession(self, request: sessions_pb2.RenewSessionRequest, context: Any) -> sessions_pb2.RenewSessionResponse:
-        right, header = DestroySession(request.id), request.header  # the same right
-        is_left_to_leader = not self._leader.is_here and self._writes.permits_now(right)  # saves a follower the read round
+        right, header = DestroySession(request.id), request.header  # renewing needs the same permission as destroying
+        is_left_to_leader = not self._leader.is_here and self._writes.permits_now(right)  # saves a follower a round trip for a fresh read
         if not is_left_to_leader:
             await self._writes.check(right, header)
 
@@ -176,18 +179,18 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         return await self._commands.write(command, author=author)
 
     def _end_later(self, work: Coroutine[Any, Any, None]) -> None:
-        """In a task of its own, because that of the stream may be cancelled."""
+        """Runs ``work`` in its own task, because the task of the stream may be cancelled."""
         ending = asyncio.get_running_loop().create_task(work, name="catalog: end of a candidate")
         self._endings.add(ending)
         ending.add_done_callback(self._endings.discard)
 
     async def _destroy(self, creation: Awaitable[tuple[Session, int]]) -> None:
-        """Ends the session of a stream that was closed while the session was created."""
+        """Destroys the session of a stream that was closed while the session was being created."""
         with suppress(RostraError):
             await self._commands.write(DestroySession((await creation)[0].id))
 
     async def _end_without_right(self, candidate: Candidate, commands: Sequence[Command]) -> None:
-        """Ends the candidate when its token is deleted, expires, or may no longer propose the commands."""
+        """Withdraws the candidate when its token is deleted, expires, or may no longer propose the commands."""
         try:
             while True:
                 caller = await self._access.caller()
@@ -198,7 +201,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             candidate.leave(error)
 
     async def stop(self) -> None:
-        """Ends all elections. Each candidate hears that it does not lead, then its lock is given back."""
+        """Stops all elections. Each candidate is notified that it does not lead, and then its lock is released."""
         candidates = tuple(self._candidates)
         for candidate in candidates:
             candidate.leave(NotReady("the catalog stops"))
@@ -206,14 +209,16 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             await asyncio.wait([candidate.ended for candidate in candidates], timeout=STOP_S)
 
     def new_session(self, session: Session, request_id: bytes) -> Session:
-        """Validates the TTL, and returns the session with the ID that belongs to the request."""
+        """Validates the TTL, and returns the session with an ID that is derived from the request ID."""
         self._check_ttl(session.ttl)
         new_id = uuid.uuid5(uuid.NAMESPACE_OID, request_id.hex()) if request_id else uuid.uuid4()
         return replace(with_bound_checks(session), id=str(new_id), create_index=0, modify_index=0)
 
     async def _create(self, session: Session, header: common_pb2.RequestHeader) -> tuple[Session, int]:
-        """Begins a session with a new ID. A repeated request gets the same ID. Without a node, the session is bound to this server, which
-        the caller depends on anyway."""
+        """Creates a session with a new ID, and returns it with its log index.
+
+        A repeated request gets the same ID. A session that names no node is bound to this server, on which the caller depends anyway.
+        """
         session = self.new_session(session, header.request_id)
         if not session.node:
             session = replace(session, node=self._node, node_checks=tuple(dict.fromkeys((SERF_HEALTH, *session.node_checks))))
@@ -221,7 +226,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             with self._audit.record_denial(CreateSession(session), header.request_id):
                 await self._writes.check(CreateSession(session), header)
             await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
-            with suppress(TimeoutError):  # the write then names what is missing
+            with suppress(TimeoutError):  # the write then fails with an error that names the missing record
                 async with asyncio.timeout(NEW_MEMBER_S):
                     while self._awaits_member(session):
                         await self._driver.publications.changed((Topic(TopicKind.NODE, session.node),))
@@ -245,7 +250,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             raise BadRequest(f"Invalid Session TTL '{round(ttl_s * 1e9)}', must be between {limits}", field="ttl")
 
     def _session_for(self, request: sessions_pb2.ElectRequest) -> Session:
-        """The session of a candidate."""
+        """Returns the session for a candidate: the requested one or the default, always with a TTL."""
         session = session_from_proto(request.session) if request.HasField("session") else election_session(request.key)
         self._check_ttl(session.ttl)
         return session if has_ttl(session) else replace(session, ttl=ELECTION_TTL)
@@ -254,7 +259,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         return SessionClient(OneServer(channel, self._to_leader)).renew(session_id, RENEW_S)
 
     async def _renew_and_catch_up(self, session_id: str) -> None:
-        """Renews the session of a candidate. Afterwards the state here shows whether it still holds the lock."""
+        """Renews the session of a candidate. Afterwards the local state shows whether it still holds the lock."""
         await self._leader.ask(partial(self._expiry.renew, session_id), partial(self._renew_there, session_id), 0.0)
         await self._reads.wait(Consistency.DEFAULT)
 
@@ -264,6 +269,7 @@ def _elect(channel: aio.Channel) -> Any:
 
 
 async def _follow(requests: AsyncIterator[sessions_pb2.ElectRequest], candidate: Candidate) -> None:
+    """Passes each new value from the client to the candidate, which withdraws when the client closes its side of the stream."""
     async for request in requests:
         candidate.set_value(request.value)
     candidate.leave()

@@ -1,4 +1,7 @@
-"""Deadlines that are often postponed. Pure: the caller passes the time."""
+"""A priority queue for deadlines that are often postponed, such as session TTLs. Pure: the caller passes the time.
+
+Postponing only updates a dictionary. The outdated heap entry is corrected when it reaches the top.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ class TimerQueue(Generic[K]):
         return len(self._heap)
 
     def set(self, key: K, end: float) -> None:
-        if end < self._ends.get(key, math.inf):  # ``due`` moves the entry of a postponed key
+        if end < self._ends.get(key, math.inf):  # a postponed key needs no new entry: ``due`` moves the old one
             heapq.heappush(self._heap, (end, key))
         self._ends[key] = end
         if len(self._heap) > 2 * len(self._ends) + 64:
@@ -47,5 +50,5 @@ class TimerQueue(Generic[K]):
 
     @property
     def next_end(self) -> float | None:
-        """A lower bound of the next deadline."""
+        """Returns a lower bound of the next deadline, or None if the queue is empty."""
         return self._heap[0][0] if self._heap else None

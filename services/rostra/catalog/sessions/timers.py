@@ -1,7 +1,9 @@
-"""When sessions with a time to live end. Pure: the caller passes the time.
+"""Calculates when sessions with a TTL expire. Pure: the caller passes the time.
 
-The timers are only on the leader. A new leader starts them all again, so a change of leader never ends a session early. By default a
-session ends after twice its time to live, as in Consul: clients renew it after half of that or later, and some count on the reserve.
+The timers exist only on the leader. A new leader restarts all of them, so a change of leader never expires a session early. By default a
+session expires after twice its TTL, as in Consul: clients renew after half of the TTL or later, and some rely on the margin.
+
+Sessions on virtual nodes (which hold instances that were registered without an agent) use a separate clock, which the caller can slow down.
 """
 
 from __future__ import annotations
@@ -18,11 +20,14 @@ CONSUL_MULTIPLIER: Final = 2.0
 
 
 class SessionTimers:
-    """``multiplier``: a session ends after this many times its time to live. ``is_virtual``: whether it is on a virtual node."""
+    """The deadlines of all sessions. A session expires after ``multiplier`` times its TTL.
+
+    ``is_virtual`` returns whether a session is on a virtual node.
+    """
 
     def __init__(self, multiplier: float = CONSUL_MULTIPLIER, is_virtual: Callable[[Session], bool] = lambda session: False) -> None:
         self.slowed_s = 0.0
-        """The clock of the sessions on virtual nodes is behind by so much. It only grows."""
+        """How far the clock of the sessions on virtual nodes lags behind. It only grows."""
         self._is_virtual = is_virtual
         self._virtual: TimerQueue[str] = TimerQueue()
         self._multiplier = multiplier
@@ -31,7 +36,7 @@ class SessionTimers:
         self._followed: SessionTable | None = None
 
     def restart(self) -> None:
-        """Forgets all timers, and no longer follows the sessions."""
+        """Drops all timers, and stops tracking changes of the session table."""
         if self._followed is not None:
             self._followed.changed = None
         self._followed = None
@@ -40,8 +45,10 @@ class SessionTimers:
         self._virtual = TimerQueue()
 
     def follow(self, sessions: SessionTable, now: float) -> None:
-        """Starts the timers of new sessions, and forgets those that ended. Looks only at the sessions that changed since the last call,
-        unless the table is a new one, as after a restore."""
+        """Starts the timers of new sessions, and drops those of destroyed sessions.
+
+        Inspects only the sessions that changed since the last call, unless the table is a new one, as after a restore.
+        """
         changed = self._known.union(sessions.keys()) if sessions.changed is None else sessions.changed
         self._followed, sessions.changed = sessions, set()
         for session_id in changed:
@@ -54,7 +61,7 @@ class SessionTimers:
                 self.renew(session, now)
 
     def renew(self, session: Session, now: float) -> float | None:
-        """Starts the time to live again. Returns the seconds until the session ends; None if it has no time to live."""
+        """Restarts the TTL. Returns the seconds until the session expires, or None if it has no TTL."""
         self._known.add(session.id)
         ttl_s = parse_duration(session.ttl) if session.ttl else 0.0
         if ttl_s <= 0:
@@ -71,13 +78,13 @@ class SessionTimers:
         return session_id in self._queue or session_id in self._virtual
 
     def due(self, now: float) -> list[str]:
-        """The sessions that end now. Each is returned once."""
+        """Returns the IDs of the sessions that have expired by now. Each is returned once."""
         ended = [*self._queue.due(now), *self._virtual.due(now - self.slowed_s)]
-        self._known.difference_update(ended)  # a program may create its session again before the next ``follow``
+        self._known.difference_update(ended)  # an application may create its session again before the next ``follow``
         return ended
 
     @property
     def next_end(self) -> float | None:
-        """When the next session may end; None if none has a time to live."""
+        """Returns the earliest time at which a session may expire, or None if none has a TTL."""
         ends = ((self._queue.next_end, 0.0), (self._virtual.next_end, self.slowed_s))
         return min((end + behind_s for end, behind_s in ends if end is not None), default=None)

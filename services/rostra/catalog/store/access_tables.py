@@ -1,4 +1,8 @@
-"""The records of access control. A secret is found by its digest."""
+"""The catalog's tables of ACL records: policies, roles, tokens, auth methods and binding rules, plus cluster secrets and links.
+
+IDs are stored in lower case ("folded"), and a token's secret is looked up by its digest. The token table also holds the members of a secure
+cluster: each admitted node, replica or inbound link is a token with further fields, which the member updates by periodic reports.
+"""
 
 from __future__ import annotations
 
@@ -36,12 +40,12 @@ ONLY: Final = ""
 
 
 def changed_key(record: Changing) -> str:
-    """The key under which ``ACCESS_TOPIC`` notes the change of a record: the digest of a token's secret, or the ID of another record."""
+    """Returns the key under which ``ACCESS_TOPIC`` records a change: the digest of a token's secret, or the ID of any other record."""
     return digest(record.secret_id).hex() if isinstance(record, Token) else getattr(record, "id", "")
 
 
 class AccessTable(Table[str, R]):
-    """Records by folded ID, and also by ``other_key``, which is unique too."""
+    """A table of records by lowercase ID, with a second unique index on ``other_key`` (a name, or the digest of a secret)."""
 
     __slots__ = ("_by_other", "_journal", "_other_key", "write_indexes")
 
@@ -51,7 +55,7 @@ class AccessTable(Table[str, R]):
         self._other_key = other_key
         self._by_other: dict[Any, str] = {}
         self.write_indexes: tuple[int, ...] = ()
-        """The log indexes of the last two writes that may have granted a right, also of records that are deleted since."""
+        """The log indexes of the last two writes that may have granted a permission, even if their records have been deleted since."""
 
     def set(self, key: str, record: R | None) -> None:
         """Stores the record under its folded ID. None removes it."""
@@ -69,21 +73,18 @@ class AccessTable(Table[str, R]):
         super().set(key, record)
 
     def rival(self, key: str, record: R) -> R | None:
-        """Another record with the same name or secret, or None."""
+        """Returns a different record with the same name or secret, or None."""
         other = self._by_other.get(self._other_key(record), key)
         return None if other == key else self.get(other)
 
     def find(self, other: Any) -> R | None:
-        """The record with that other key, or None."""
+        """Returns the record with this value in the second index, or None."""
         key = self._by_other.get(other)
         return None if key is None else self.get(key)
 
 
 class TokenTable(AccessTable[Token]):
-    """Tokens by folded accessor ID, also by the digest of their secret and in order of expiration. ``by_auth_method`` counts those of each
-    auth method; the name of other tokens is empty. ``members`` has the keys of the records of admitted nodes by the node's name in lower
-    case, and ``member_changes`` counts their changes. ``credentials_digest`` changes with the members, the invitations and the management
-    tokens, but not when a member reports. It leaves replicas out, and ``member_changes`` leaves out their reports."""
+    """Tokens by lowercase accessor ID, also indexed by the digest of their secret and by expiration time."""
 
     __slots__ = ("_expirations", "by_auth_method", "credentials_digest", "member_changes", "members")
 
@@ -91,9 +92,13 @@ class TokenTable(AccessTable[Token]):
         super().__init__(journal, lambda token: digest(token.secret_id))
         self._expirations: SortedList[tuple[int, str]] = SortedList()
         self.by_auth_method: Counter[str] = Counter()
+        """The number of tokens of each auth method. Tokens without one are counted under the empty name."""
         self.members: SortedDict[str, str] = SortedDict()
+        """The table keys of the tokens of admitted nodes, by lowercase node name."""
         self.member_changes = 0
+        """Counts the changes of ``members`` and their tokens, except the reports of members without gossip (replicas and links)."""
         self.credentials_digest = 0
+        """Changes with the members, the invitations and the management tokens, but not when a member reports. It excludes replicas."""
 
     def set(self, key: str, record: Token | None) -> None:
         """Stores the token under its folded accessor ID. None removes it."""
@@ -117,11 +122,11 @@ class TokenTable(AccessTable[Token]):
 
     @property
     def next_expiration_ns(self) -> int:
-        """When the next token expires; 0 if none does."""
+        """Returns the time at which the next token expires, or 0 if none does."""
         return self._expirations[0][0] if self._expirations else 0
 
     def expired(self, time_ns: int, limit: int) -> list[str]:
-        """The keys of the tokens that have expired at that time, the oldest first, at most ``limit``."""
+        """Returns the keys of at most ``limit`` tokens that have expired at that time, the oldest first."""
         return [key for expiration_ns, key in self._expirations.islice(0, limit) if expiration_ns <= time_ns]
 
 
@@ -136,7 +141,7 @@ class AccessTables:
         self.binding_rules: AccessTable[BindingRule] = AccessTable(journal, lambda rule: rule.id.lower())
         self.bootstraps: AccessTable[Bootstrap] = AccessTable(journal, lambda bootstrap: ONLY)
         self.secrets: AccessTable[Secrets] = AccessTable(journal, lambda secrets: ONLY)
-        """Not among the ``RECORDS``: no restore replaces them."""
+        """The cluster secrets. They are not listed in ``RECORDS``, so a restore never replaces them."""
         self.links: AccessTable[ClusterLink] = AccessTable(journal, lambda link: link.name)
         """The links through which this cluster reads others, by name."""
         self.by_kind: Mapping[AccessKind, AccessTable[Any]] = {
@@ -149,28 +154,31 @@ class AccessTables:
 
     @property
     def cluster_secrets(self) -> ClusterSecrets | None:
-        """The secrets of the cluster. None unless it admits its nodes, and all servers have version 0.4."""
+        """Returns the CA and the gossip keys. None unless the cluster admits its nodes and all servers have version 0.4 or later."""
         secrets = self.secrets.get(ONLY)
         return None if secrets is None else secrets.cluster_secrets
 
     @property
     def write_indexes(self) -> list[int]:
-        """The last two of all tables. Only for comparisons: a server that loads a snapshot does not know those of deleted records."""
+        """Returns the indexes of the last two writes to any table that may have granted a permission.
+
+        Use them only for comparisons: a server that has loaded a snapshot does not know the indexes of deleted records.
+        """
         return sorted({index for table in self.by_kind.values() for index in table.write_indexes})[-2:]
 
     def member(self, node: str) -> Token | None:
-        """The token of the admitted node with this name. It has no ``membership`` until the node reports to a cluster with a
+        """Returns the token of the admitted node with this name. It has no ``membership`` until the node reports to a cluster that has
         ``cluster_secrets``."""
         return self.tokens.get(node_accessor(node))
 
     def find(self, kind: AccessKind, record_id: str) -> AccessRecord | None:
-        """The record of that kind with that ID, or name of an auth method."""
+        """Returns the record of that kind with that ID. For an auth method, the ID is its name."""
         found: AccessRecord | None = self.by_kind[kind].get(record_id.lower())
         return found
 
 
 def _granting_index(old: Changing | None, new: Changing) -> int:
-    """The index of the write; 0 for a login, and for the report of a node."""
+    """Returns the log index of a write that may grant a permission. Returns 0 for a login and for the report of a node."""
     if isinstance(new, Token) and isinstance(old, Token):
         return new.modify_index if (old.links, old.invitation) != (new.links, new.invitation) else 0
     if isinstance(new, Token):
@@ -179,7 +187,7 @@ def _granting_index(old: Changing | None, new: Changing) -> int:
 
 
 def member_name(token: Token) -> str:
-    """The node whose credential the token is; empty for any other token."""
+    """Returns the name of the node whose credential the token is, or an empty string for any other token."""
     return next((each.node for each in token.node_identities if node_accessor(each.node) == token.accessor_id.lower()), "")
 
 
@@ -189,7 +197,7 @@ def link_name(token: Token) -> str:
 
 
 def _credential_digest(token: Token) -> int:
-    """The part of the token in ``credentials_digest``; 0 for an ordinary token, and for that of a login or a replica."""
+    """Returns the token's contribution to ``credentials_digest``: 0 for an ordinary token, a login token or the token of a replica."""
     manages = not token.auth_method and any(link.id == MANAGEMENT_POLICY for link in token.policies)
     if not (manages or token.invitation is not None or (token.node_identities and not token.is_replica and member_name(token))):
         return 0
@@ -198,7 +206,7 @@ def _credential_digest(token: Token) -> int:
 
 
 def access_key(record: AccessRecord) -> str:
-    """The folded ID of a record."""
+    """Returns the table key of a record: its lowercase ID."""
     match record:
         case Token():
             return record.accessor_id.lower()
@@ -209,7 +217,6 @@ def access_key(record: AccessRecord) -> str:
 
 
 def kind_of(record: AccessRecord) -> AccessKind:
-    """The kind of a record."""
     return _KINDS[type(record)]
 
 

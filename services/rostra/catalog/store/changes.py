@@ -1,10 +1,10 @@
-"""The latest changes that this server applied, for the web console and ``rostra changes``.
+"""The latest changes that this server applied, for the web console and ``rostra changes``. Pure.
 
-They are beside the replicated state, not in it: each server has its own, and nothing depends on them. After a restart, the server applies
-the log since the last snapshot again, so the changes since then are there again with their times. A server that loads a snapshot, or whose
-catalog is restored from a backup, begins anew. Pure.
+They are not part of the replicated state: each server has its own list, and nothing depends on it. After a restart, the server replays the
+log since the last snapshot, which rebuilds the changes since then with their original times. The list starts empty when the server loads a
+snapshot, or when the catalog is restored from a backup.
 
-Keys have a ring of their own, because programs may write them all the time, and would push out the failure of last night.
+Keys have a separate ring buffer, because applications may write them constantly, which would push out last night's failure.
 """
 
 from __future__ import annotations
@@ -22,17 +22,19 @@ from rostra.catalog.store.key_store import KeyChanges
 from rostra.common.model.authors import UNKNOWN, Author
 
 MAX_EFFECTS: Final = 20_000
-"""Changes of nodes, instances and checks that are kept."""
+"""The maximum number of retained changes of nodes, instances and checks."""
 MAX_PARTS: Final = 200_000 * PARTS_OF_MOVE
-"""Changes of the state of an instance that are kept, because a node that fails can have thousands of instances. Each has some parts."""
+"""Limits the retained state changes of instances ("moves"), because one failing node can have thousands of instances. Each move has several
+fields."""
 MAX_KEYS: Final = 10_000
-"""Changes of keys that are kept."""
+"""The maximum number of retained changes of keys."""
 MAX_KEY_BYTES: Final = 1024
-"""Changes of longer keys are not kept: a key can have a megabyte."""
+"""Changes of longer keys are not retained, because a key can be a megabyte long."""
 
 
 class KeyEffect(Struct, frozen=True, gc=False):
-    """A write or removal of a key. ``removed``: the number of keys that it removed; with ``is_prefix``, all that begin with ``key``."""
+    """A write or deletion of a key. ``removed`` is the number of deleted keys. With ``is_prefix``, all keys that start with ``key`` were
+    deleted."""
 
     key: bytes
     index: int
@@ -43,7 +45,7 @@ class KeyEffect(Struct, frozen=True, gc=False):
     locked: bool = False
     """Whether it gave the lock to a session."""
     released: bool = False
-    """Whether it took the lock from a session, and nobody has it now."""
+    """Whether it took the lock from a session, and no session holds it now."""
 
 
 class Restore(Struct, frozen=True):
@@ -55,31 +57,36 @@ class Restore(Struct, frozen=True):
 
 
 class Changes:
-    """The latest changes, the oldest first. All after ``before_ns`` are in ``effects``, and all after ``keys_before_ns`` are in ``keys``.
-    These are dates; 0: since it began. ``has_authors``: the log is known to take the authors of commands. ``restore`` is the
-    one with which they begin, if any."""
+    """The latest changes, the oldest first.
+
+    ``effects`` is complete after the time ``before_ns``, and ``keys`` after ``keys_before_ns``. Both are wall-clock times; 0 means that
+    nothing has been dropped.
+    """
 
     def __init__(self, before_ns: int = 0) -> None:
         self.restore: Restore | None = None
+        """The restore with which the list starts, if any."""
         self.effects: deque[Effect] = deque()
         self.keys: deque[KeyEffect] = deque()
         self.before_ns = self.keys_before_ns = before_ns
         self.has_authors = False
+        """Whether the log is known to accept commands that name their author."""
         self._parts = 0
 
     @property
     def last_index(self) -> int:
-        """The log index of the last change; 0: there is none."""
+        """Returns the log index of the last change, or 0 if there is none."""
         return max([ring[-1].index for ring in (self.effects, self.keys) if ring], default=0)
 
     def after(self, restore: Restore) -> Changes:
-        """The empty list that begins with a restore."""
+        """Returns a new, empty list that starts with a restore."""
         changes = Changes(restore.time_ns)
         changes.restore, changes.has_authors = restore, self.has_authors
         return changes
 
     def note_author(self, author: Author) -> None:
-        """Notes the author of a log entry. It may have ordered an earlier change."""
+        """Records that a log entry has an author. If an agent changed a check earlier on this author's order, attributes that change to the
+        author."""
         self.has_authors = True
         if (ordered := author.ordered) is not None:
             for effect in self.of_check(ordered.node, ordered.check_id, ordered.index):
@@ -87,7 +94,7 @@ class Changes:
                     effect.author = author
 
     def of_check(self, node: str, check_id: str, from_index: int) -> list[Effect]:
-        """The changes of a check from a log index on, the newest first."""
+        """Returns the changes of a check at or after a log index, the newest first."""
         latest = takewhile(lambda effect: effect.index >= from_index, reversed(self.effects))
         return [effect for effect in latest if effect.check_id == check_id and effect.node == node]
 
@@ -109,7 +116,7 @@ class Changes:
             self.before_ns = oldest.time_ns
 
     def add_keys(self, index: int, time_ns: int, changes: KeyChanges, author: Author = UNKNOWN) -> None:
-        """Adds the changes of keys by a log entry."""
+        """Adds the changes that a log entry made to keys."""
         kept = self.keys
         for key, (old, new) in changes.records.items():
             if old is new or len(key) > MAX_KEY_BYTES:
@@ -128,7 +135,7 @@ class Changes:
             self.keys_before_ns = kept.popleft().time_ns
 
     def end_at(self, date_ns: int) -> None:
-        """Gives this date to the changes with a later one, after a clock was set back. So the changes stay in the order of their dates."""
+        """Lowers all later times to ``date_ns``, after a clock was set back. This keeps the changes in chronological order."""
         self.before_ns, self.keys_before_ns = min(self.before_ns, date_ns), min(self.keys_before_ns, date_ns)
         for effect in takewhile(lambda effect: effect.time_ns > date_ns, reversed(self.effects)):
             effect.time_ns = date_ns
@@ -138,5 +145,6 @@ class Changes:
         self.keys.extend(reversed(later))
 
     def locked_since(self) -> Mapping[bytes, int]:
-        """When each key was last locked, in nanoseconds since 1970. A key that is locked but not in it was locked before."""
+        """Returns when each key was last locked, in nanoseconds since 1970. A locked key that is missing was locked before the oldest
+        retained change."""
         return {effect.key: effect.time_ns for effect in self.keys if effect.locked}

@@ -1,8 +1,8 @@
-"""When keys were removed. So the index of a missing key or of an emptied prefix is that of its last change, on every server.
+"""Tombstones of deleted keys. With them, a missing key or an emptied prefix reports the index of its last change on every server.
 
-A deletion is of one key, or of all keys with a prefix. A limited number is remembered. Every forgotten one was at the index *floor* or
-before, and ``forgotten`` has a closer bound. Servers up to 0.5 know only the floor. So what is remembered, and the floor, must stay as they
-are there: a restore depends on them.
+A deletion covers one key, or all keys with a prefix. Only a limited number is remembered. Every forgotten deletion happened at or before
+the index ``floor``, and ``forgotten`` has a tighter bound. Servers up to version 0.5 know only the floor. The remembered deletions and the
+floor must therefore stay exactly as those versions calculate them, because a restore depends on them.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from rostra.catalog.store.forgotten import END, Deletion, Forgotten
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
 
 MAX_DELETIONS: Final = 16_384
-"""Deletions remembered."""
+"""The maximum number of remembered deletions."""
 
 What: TypeAlias = tuple[bool, bytes]
 """Whether a prefix was removed, and the prefix or key."""
@@ -33,18 +33,18 @@ class Deletions:
         self._lengths: Counter[int] = Counter()
         """How many remembered prefixes have each length."""
         self._indexes: OrderedDict[What, int] = OrderedDict()
-        """The oldest first."""
+        """The log index of each remembered deletion, the oldest first."""
 
     def __len__(self) -> int:
         return len(self._indexes)
 
     def of(self, key: bytes) -> int:
-        """The last index at which the key may have been removed; 0: it never was."""
+        """Returns the last index at which the key may have been deleted, or 0 if it never was."""
         deletion = self._keys.get(key)
         return max(0 if deletion is None else deletion.modify_index, self._of_parents(key), self.forgotten.of(key))
 
     def below(self, prefix: bytes) -> int:
-        """The last index at which a key with the prefix may have been removed; 0: none was."""
+        """Returns the last index at which a key with the prefix may have been deleted, or 0 if none was."""
         end = end_of_prefix(prefix)
         return max(
             self._keys.newest(prefix, end), self._prefixes.newest(prefix, end), self._of_parents(prefix), self.forgotten.below(prefix)
@@ -53,8 +53,10 @@ class Deletions:
     def note(
         self, index: int, keys: Iterable[bytes], prefixes: Iterable[bytes] = (), has_keys: Callable[[bytes], bool] = lambda prefix: False
     ) -> None:
-        """Remembers that these were removed at ``index``, which is not below that of earlier deletions. ``has_keys`` says whether a
-        key with a prefix exists."""
+        """Records that these keys and prefixes were deleted at ``index``, which must not be lower than that of earlier deletions.
+
+        ``has_keys`` returns whether any key with a given prefix exists.
+        """
         for prefix in prefixes:
             self._forget_below(prefix)
             self.add(index, prefix, is_prefix=True)
@@ -70,7 +72,7 @@ class Deletions:
         self.forgotten.fold(has_keys)
 
     def add(self, index: int, key: bytes, *, is_prefix: bool) -> None:
-        """Adds a deletion that is newer than the others, or one from ``capture``, in its order."""
+        """Adds a deletion that is newer than all others. Also loads the deletions from ``capture``, which must be added in their order."""
         if is_prefix and not key:
             self.floor = index
             self.forgotten.reset(index)
@@ -81,7 +83,7 @@ class Deletions:
             self._lengths[len(key)] += 1
 
     def capture(self) -> list[tuple[int, What]]:
-        """Index and subject of each deletion, in a fixed order. The floor is a deletion of the empty prefix."""
+        """Returns the index and target of each deletion, in a fixed order. The floor is represented as a deletion of the empty prefix."""
         deletions = sorted((index, what) for what, index in self._indexes.items())
         return [(self.floor, (True, b"")), *deletions] if self.floor else deletions
 

@@ -1,7 +1,9 @@
-"""What a change of a record means for people: a node or an instance comes or goes, or a check changes its state, and instances with it.
+"""Derives *effects*, the changes that users see in the web console and ``rostra changes``, from changes of records. Pure.
 
-``store`` calls these functions before it changes a record. Most writes change no state, and then nothing is noted. Every write takes this
-way, so the members of enumerations are read once: that takes longer than to compare them. Pure.
+An effect is a node or instance that is registered or removed, or a check that changes its state, with the instances that follow it.
+
+``store`` calls these functions before it changes a record. Most writes change no health state, and then nothing is recorded. This code runs
+for every write, so enum members are cached in module constants: looking one up takes longer than comparing it.
 """
 
 from __future__ import annotations
@@ -19,11 +21,11 @@ from rostra.common.model.authors import UNKNOWN, Author
 from rostra.common.model.catalog import Check, Node, Service
 
 Move: TypeAlias = tuple[str, str, int, int]
-"""Name and ID of an instance, and its state before and after."""
+"""A state change of one instance: its service name, its ID, and its state before and after."""
 PARTS_OF_MOVE: Final = 4
 
 ABSENT: Final = 0
-"""The state of what does not exist. The others are those of ``State``."""
+"""The state of something that does not exist. All other states are values of ``State``."""
 _PASSING: Final = int(PASSING)
 
 
@@ -41,8 +43,10 @@ _CHECK: Final = EffectKind.CHECK
 
 
 class Effect(Struct, gc=False):
-    """A change of one thing. ``service`` and ``service_id`` are empty for a node and its own checks. ``index`` and ``time_ns`` are those of
-    the log entry. A server keeps thousands of effects, so the moves are joined to one tuple."""
+    """A change of one node, instance or check.
+
+    ``service`` and ``service_id`` are empty for a node and its own checks. ``index`` and ``time_ns`` come from the log entry.
+    """
 
     kind: EffectKind
     node: str
@@ -53,14 +57,15 @@ class Effect(Struct, gc=False):
     after: int
     detail: str
     joined_moves: tuple[Any, ...] = ()
-    """Of a check."""
+    """For a check, the fields of every ``Move`` that it caused. They are flattened into one tuple, because a server keeps thousands of
+    effects."""
     index: int = 0
     time_ns: int = 0
     author: Author = UNKNOWN
 
     @property
     def moves(self) -> Iterator[Move]:
-        """The instances whose state changed."""
+        """Returns the instances whose state changed."""
         if self.kind is _SERVICE:
             return iter(((self.service, self.service_id, self.before, self.after),))
         parts = iter(self.joined_moves)
@@ -68,32 +73,32 @@ class Effect(Struct, gc=False):
 
 
 class Faults:
-    """The checks that are not passing, by the service or node that they belong to. Most have none, so it is quickly read."""
+    """Counts the checks that are not passing, by their owner (a service or a node). Most owners have none, so lookups are fast."""
 
     __slots__ = ("_states",)
 
     def __init__(self) -> None:
         self._states: dict[Key, dict[int, int]] = {}
-        """The number of an owner's checks in each state, so that the worst state is found without a look at each check."""
+        """The number of an owner's checks in each state, so that the worst state is found without inspecting each check."""
 
     def worst(self, owner: Key) -> int:
-        """The worst state of the checks of that service, or of the node itself if the (folded) ID is empty."""
+        """Returns the worst state among the checks of a service, or of the node itself if the service ID in ``owner`` is empty."""
         states = self._states.get(owner)
         return _PASSING if states is None else max(states)
 
     def of_instance(self, key: Key) -> int:
-        """The state of an instance: the worst of its own checks and those of its node."""
+        """Returns the state of an instance: the worst of its own checks and the checks of its node."""
         on_node, own = self._states.get((key[0], "")), self._states.get(key)
         if on_node is None and own is None:
             return _PASSING
         return max(*(on_node or ()), *(own or ()), _PASSING)
 
     def owners(self) -> list[Key]:
-        """The services and nodes that have checks which are not passing."""
+        """Returns the services and nodes that have checks which are not passing."""
         return list(self._states)
 
     def among(self, keys: Iterable[Key]) -> list[Key]:
-        """Those of the instances that are not passing."""
+        """Returns those of the given instances that are not passing."""
         states = self._states
         nodes = {node for node, service_id in states if not service_id}
         return [key for key in keys if key in states or key[0] in nodes]
@@ -116,7 +121,7 @@ class Faults:
 
 
 def note_node(effects: list[Effect], old: Node | None, new: Node | None) -> None:
-    """Notes that a node is registered or removed."""
+    """Appends an effect if a node is registered or removed."""
     if old is None and new is not None:
         effects.append(Effect(_NODE, new.name, "", "", "", ABSENT, _PASSING, new.address))
     elif old is not None and new is None:
@@ -124,7 +129,7 @@ def note_node(effects: list[Effect], old: Node | None, new: Node | None) -> None
 
 
 def note_service(effects: list[Effect], faults: Faults, node: Node, key: Key, old: Service | None, new: Service | None) -> None:
-    """Notes that an instance is registered or removed. One that gets another name does both."""
+    """Appends an effect for an instance that is registered or removed. A renamed instance gets both effects."""
     state = faults.of_instance(key)
     if old is not None:
         effects.append(Effect(_SERVICE, node.name, old.name, old.id, "", state, ABSENT, old.address or node.address))
@@ -135,8 +140,10 @@ def note_service(effects: list[Effect], faults: Faults, node: Node, key: Key, ol
 def note_check(
     effects: list[Effect], faults: Faults, node: Node, owner: Key, old: Check | None, new: Check | None, services: Sequence[Service]
 ) -> None:
-    """Notes that a check changes its state. It belongs to ``owner``: a service, which is then the only one in ``services``, or a node with
-    all its ``services``."""
+    """Appends an effect if a check changes its state.
+
+    If ``owner`` is a service, ``services`` contains only that service. If it is a node, ``services`` contains all services of the node.
+    """
     before, after = _state(old), _state(new)
     check = new or old
     if before == after or check is None:
@@ -160,8 +167,11 @@ def note_check(
 
 
 def without_removed_checks(effects: Sequence[Effect]) -> Sequence[Effect]:
-    """The effects of one command, but for checks that were removed only because their service or node was. These went first, so what they
-    said is put back into the state that the service or node had."""
+    """Returns the effects of one command, except checks that were removed only because their service or node was removed.
+
+    Such checks are removed first, which makes their owner appear healthy. Their states are therefore merged back into the ``before`` state
+    of the removed service or node.
+    """
     removed = {(each.node, each.service_id): each for each in effects if each.kind is not _CHECK and not each.after}
     if not removed:
         return effects

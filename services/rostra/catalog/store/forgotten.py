@@ -1,7 +1,8 @@
-"""Upper bounds for the indexes of removals that are no longer remembered one by one (docs/design/keys.md).
+"""Upper bounds for the log indexes of old deletions that are no longer remembered individually (docs/design/keys.md).
 
-Each entry says that names with a prefix were last removed at an index or before. A full table folds neighbours into their common prefix,
-at the place where they are most alike. So the removals in one directory do not move the index of another, and no index ever falls.
+Each entry states that names with a prefix were last deleted at or before an index. When the table is full, the adjacent entries that are
+most alike are merged into their common prefix. Deletions under one prefix therefore do not raise the index of an unrelated prefix, and no
+index ever decreases.
 """
 
 from __future__ import annotations
@@ -17,11 +18,11 @@ from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
 
 MAX_PREFIXES: Final = 8192
 CROWD: Final = 128
-"""Neighbours that are folded in one step. No prefix with fewer entries is folded."""
+"""The number of adjacent entries that are merged in one step. A prefix with fewer entries is never merged."""
 MAX_RAISED: Final = 64
-"""Most prefixes that ``take_raised`` lists. Beyond it, the empty prefix stands for all."""
+"""The maximum number of prefixes that ``take_raised`` returns. Beyond it, the empty prefix stands for all."""
 END: Final = b"\0"
-"""Follows a whole name, so that it is not taken for a prefix of longer names."""
+"""Appended to a complete name, so that it is not mistaken for a prefix of longer names."""
 
 
 class Deletion(Struct, frozen=True, gc=False):
@@ -32,12 +33,13 @@ class Deletion(Struct, frozen=True, gc=False):
 
 
 class Forgotten:
-    """The forgotten removals. ``base`` is the index that counts for every name, such as that of a restore."""
+    """A bounded table from prefixes to deletion indexes. ``base`` is the index that applies to every name, such as that of a restore."""
 
     def __init__(self) -> None:
         self.base = 0
         self.is_inherited = False
-        """Whether ``base`` is the floor of an older server's snapshot, so that other servers may have another."""
+        """Whether ``base`` was taken from the floor index in the snapshot of an older version. Other servers may then have a different
+        base."""
         self._entries: SortedRecords[Deletion] = SortedRecords()
         self._prefixes: SortedList[bytes] = SortedList()
         """The prefixes of the entries, for access by position."""
@@ -49,11 +51,11 @@ class Forgotten:
         return len(self._entries)
 
     def of(self, name: bytes) -> int:
-        """The last index at which the name may have been removed."""
+        """Returns the last index at which the name may have been removed."""
         return self._of_parents(name + END)
 
     def below(self, prefix: bytes) -> int:
-        """The last index at which a name with the prefix may have been removed."""
+        """Returns the last index at which a name with the prefix may have been removed."""
         return max(self._entries.newest(prefix, end_of_prefix(prefix)), self._of_parents(prefix))
 
     def add(self, prefix: bytes, index: int) -> None:
@@ -67,7 +69,10 @@ class Forgotten:
         self._entries.set(prefix, Deletion(prefix, index))
 
     def fold(self, is_in_use: Callable[[bytes], bool] = lambda prefix: False) -> None:
-        """Brings the table within its limit. Prefixes that are in use are spared, if a quarter of the crowd can be freed without them."""
+        """Merges entries until the table is within its limit.
+
+        Avoids merging into a prefix that is in use, if a quarter of the run can be freed without doing so.
+        """
         while len(self) > MAX_PREFIXES:
             crowd = self._crowd()
             groups = [[crowd[0]]]
@@ -91,16 +96,17 @@ class Forgotten:
         self._raised = [b""]
 
     def take_raised(self) -> list[bytes]:
-        """The prefixes below which an index may have risen without a change, since the last call."""
+        """Returns the prefixes under which a merge or reset may have raised an index without a real change, since the last call."""
         raised, self._raised = self._raised, []
         return raised
 
     def capture(self) -> tuple[int, Iterable[Deletion]]:
-        """The base, and the entries in order, as they are now. An inherited table is not saved: it is inherited again."""
+        """Returns the base and a copy of the entries, for a snapshot. An inherited table is not saved, because loading derives it from the
+        floor again."""
         return (0, ()) if self.is_inherited else (self.base, self._entries.copy())
 
     def _crowd(self) -> Sequence[bytes]:
-        """The run of neighbours with the longest common prefix."""
+        """Returns the run of adjacent entries with the longest common prefix."""
         prefixes, size = self._prefixes, min(CROWD, MAX_PREFIXES // 2)
         starts = range(0, len(prefixes) - size + 1, size // 2)
         start = max(starts, key=lambda start: len(_common(prefixes[start], prefixes[start + size - 1])))
@@ -128,7 +134,7 @@ class Forgotten:
 
 
 def _common(first: bytes, second: bytes) -> bytes:
-    """The longest common prefix. It needs no step for each byte, because keys can be long."""
+    """Returns the longest common prefix. Avoids a Python loop over the bytes, because keys can be long."""
     length = min(len(first), len(second))
     difference = int.from_bytes(first[:length]) ^ int.from_bytes(second[:length])
     return first[: length - (difference.bit_length() + 7) // 8]

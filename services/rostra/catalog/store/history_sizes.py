@@ -1,6 +1,7 @@
-"""How many bytes the history of keys counts, by prefix and by the number of the change.
+"""Accounts for the size of the key history, so that ``key_history`` can drop the oldest changes when it exceeds its limit.
 
-A full history has a quarter of a million changes. So no method takes a step in Python for each of them.
+Sizes are kept by enabled prefix and by change number (the log index of the change plus a fixed base). A full history has a quarter of a
+million changes, so no method loops over them in Python.
 """
 
 from __future__ import annotations
@@ -14,23 +15,26 @@ _size = itemgetter(0)
 
 
 class HistorySizes:
-    """``total`` is the sum of all bytes. The prefix None is for keys outside the enabled prefixes, which only a backup can bring."""
+    """The sizes of the changes in bytes, with their sum in ``total``.
+
+    The prefix None stands for keys outside the enabled prefixes, which can only come from a backup.
+    """
 
     def __init__(self) -> None:
         self.total = 0
         self._by_prefix: dict[bytes | None, dict[int, tuple[int, int]]] = {}
-        """The bytes and the time of the changes with each number."""
+        """For each prefix and change number: the size in bytes, and the time of the change."""
 
     def newest(self) -> int:
-        """The highest number; 0 if there is none."""
+        """Returns the highest change number, or 0 if there is none."""
         return max((max(sizes) for sizes in self._by_prefix.values() if sizes), default=0)
 
     def of(self, number: int) -> int:
-        """The bytes of the changes with this number."""
+        """Returns the total size of the changes with this number."""
         return sum(sizes[number][0] for sizes in self._by_prefix.values() if number in sizes)
 
     def add(self, prefix: bytes | None, number: int, time_ns: int, size: int) -> None:
-        """``size`` is negative for a change that is removed."""
+        """Counts ``size`` bytes for a change. The size is negative for a change that is removed."""
         sizes = self._by_prefix.setdefault(prefix, {})
         self.total += size
         if left := sizes.pop(number, (0, 0))[0] + size:
@@ -40,7 +44,10 @@ class HistorySizes:
         self.total -= sum(map(_size, self._by_prefix.pop(prefix, {}).values()))
 
     def drop_oldest(self, size: int) -> tuple[int, int]:
-        """Drops the lowest numbers, until at least ``size`` bytes are free: from 1 to ``total``. Returns the last number, and its time."""
+        """Drops the lowest change numbers until at least ``size`` bytes are freed. Returns the last dropped number and its time.
+
+        ``size`` must be between 1 and ``total``.
+        """
         tables = list(self._by_prefix.values())
         orders = list(map(sorted, tables))
         sums = [[0, *accumulate(map(_size, map(sizes.__getitem__, order)))] for sizes, order in zip(tables, orders, strict=True)]
@@ -52,5 +59,6 @@ class HistorySizes:
         time_ns = next(sizes[last][1] for sizes in tables if last in sizes)
         self.total -= bytes_up_to(last)
         for sizes, order in zip(tables, orders, strict=True):
+            # An empty deque consumes the iterator without a Python loop.
             deque(map(sizes.pop, order[: bisect_right(order, last)]), maxlen=0)
         return last, time_ns

@@ -1,7 +1,7 @@
-"""Keys in order, in many groups: the instances of each service, or the checks of each instance.
+"""Sorted groups of table keys, for the store's secondary indexes: the instances of each service, or the checks of each instance.
 
-Most groups are small, and a small one is a tuple. The garbage collector stops tracking a tuple of strings, but would visit five objects for
-each ``SortedList``.
+Most groups are small, and a small group is stored as a tuple. The garbage collector stops tracking a tuple of strings, whereas it would
+visit five objects for each ``SortedList``.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from sortedcontainers import SortedList
 from rostra.catalog.store.tables import Key
 
 MAX_TUPLE: Final = 64
-"""Most keys in a tuple, which each change copies. A group that has shrunk to half of this is a tuple again."""
+"""The maximum size of a group that is stored as a tuple, which each change copies. A group that shrinks to half of this becomes a tuple
+again."""
 
 N = TypeVar("N")
 
@@ -29,17 +30,17 @@ class KeyGroups(Generic[N]):
     def __init__(self) -> None:
         self._groups: dict[N, tuple[Key, ...] | SortedList[Key]] = {}
         self._long: set[N] = set()
-        """The names of the groups that are no tuples."""
+        """The names of the groups that are stored as a ``SortedList``."""
 
     def __contains__(self, name: N) -> bool:
         return name in self._groups
 
     def of(self, name: N) -> Sequence[Key]:
-        """The keys of the group, in order. Copy them if the group may change while they are in use."""
+        """Returns the keys of the group, in order. Copy them if the group may change while they are in use."""
         return self._groups.get(name, ())
 
     def by_name(self, *, is_frozen: bool) -> Mapping[N, Sequence[Key]]:
-        """All groups. ``is_frozen``: as they are at this call."""
+        """Returns all groups. With ``is_frozen``, returns a copy that later changes do not affect."""
         if not is_frozen:
             return self._groups
         groups = self._groups.copy()
@@ -47,7 +48,7 @@ class KeyGroups(Generic[N]):
         return groups
 
     def behind(self, name: N, key: Key, limit: int) -> Sequence[Key]:
-        """At most ``limit`` keys of the group behind ``key``, in order."""
+        """Returns at most ``limit`` keys of the group that sort after ``key``, in order."""
         keys = self._groups.get(name, ())
         if isinstance(keys, tuple):
             return keys[bisect_right(keys, key) :][:limit]

@@ -1,7 +1,12 @@
-"""The history of keys. It is part of the state machine, so the rule at the top of ``core.state`` holds here too.
+"""Stores the earlier versions of the keys under the prefixes for which history is enabled.
 
-A change is stored with the record *before* it. So enabling copies nothing, the value that a key had then is not lost, and only replaced
-values take memory. Changes are noted after their command has succeeded, so nothing here is ever undone.
+This is part of the replicated state machine, so every version of rostra must apply an entry in the same way (see ``core.state``).
+
+A change is stored with the record *before* it. Enabling history therefore copies nothing, the value that a key had at that time is not
+lost, and only replaced values take memory. Changes are recorded after their command has succeeded, so nothing here is ever rolled back.
+
+Each change has a *number*: its log index plus a base, which orders it after the changes that came from a backup. Its storage key is the
+escaped key followed by that number.
 """
 
 from __future__ import annotations
@@ -36,19 +41,20 @@ from rostra.v1.keys_pb2 import HISTORY_VERB_DISABLE, HISTORY_VERB_ENABLE
 
 MAX_BYTES: Final = 64 * 1024 * 1024
 OVERHEAD: Final = 256
-"""What a change counts besides its key and the replaced value."""
+"""The size that is counted for each change in addition to its key and the replaced value."""
 MAX_PREFIXES: Final = 256
 SWEPT_CHUNKS: Final = 64
-"""One write frees the dropped changes in so many chunks. All at once would take 0.1 s."""
+"""Each write frees the dropped changes in this many chunks. Freeing all of them in one step would take 0.1 s."""
 FEW: Final = 1000
-"""If more keys are removed together, they stay in their table: a record for each of 100,000 would take 0.2 s."""
+"""If more keys are deleted together, the table of deleted records is kept as it is. Creating a change for each of 100,000 keys would take
+0.2 s."""
 
 Tree: TypeAlias = tuple[bytes, SortedRecords[KeyValue]]
-"""A prefix, and keys that begin with it."""
+"""A prefix, and keys that start with it."""
 
 
 class KeyHistory:
-    """The enabled ``prefixes``, of which none begins with another, and the changes of their keys."""
+    """The enabled ``prefixes``, which do not overlap, and the changes of their keys."""
 
     def __init__(self) -> None:
         self.prefixes: Table[bytes, HistoryPrefix] = Table()
@@ -56,24 +62,25 @@ class KeyHistory:
         """The keys of ``prefixes``, for ``startswith``."""
         self._changes: SortedRecords[PastChange] = SortedRecords()
         self._removals: list[tuple[SortedRecords[KeyValue], int, Stamp]] = []
-        """Further changes: keys that were removed together. Servers may differ in where they have a change."""
+        """Bulk deletions that are not expanded into ``_changes``: the deleted records, the change number and its stamp. Servers may differ
+        in which of the two holds a change."""
         self._dropped = b""
-        """Changes up to this number count as gone. From the place ``_unswept`` on, they may still be in memory."""
+        """Changes up to this number count as dropped. From the storage key ``_unswept`` on, they may still be in memory."""
         self._unswept: bytes | None = None
         self._sizes = HistorySizes()
 
     @property
     def size(self) -> int:
-        """What the changes count in bytes."""
+        """Returns the counted size of all changes in bytes."""
         return self._sizes.total
 
     def covering(self, key: bytes) -> HistoryPrefix | None:
-        """The enabled prefix that the key begins with."""
+        """Returns the enabled prefix that the key starts with, or None."""
         name = self._name_of(key)
         return None if name is None else self.prefixes.get(name)
 
     def set_prefix(self, name: bytes, prefix: HistoryPrefix | None) -> None:
-        # A backup may have changes before their prefix. From now on, they count for it.
+        # A backup may contain changes before the record of their prefix. Their sizes now move to that prefix.
         earlier = [] if name in self.prefixes else list(self.between(name, end_of_prefix(name)))
         self._forget(earlier)
         self.prefixes.set(name, prefix)
@@ -91,7 +98,7 @@ class KeyHistory:
         self._count(change, _size(change) - (0 if old is None else _size(old)))
 
     def between(self, first: bytes, end: bytes | None) -> Iterator[PastChange]:
-        """The changes of a range of keys at the time of the call, in order."""
+        """Returns the changes of a range of keys as of this call, in order."""
         places = escaped(first), end and escaped(end)
         parts, dropped = self._changes.copy(*places).parts(*places), self._dropped
         found: list[Iterable[PastChange]] = [(change for part in parts for change in part if change.key[-NUMBER_BYTES:] > dropped)]
@@ -103,14 +110,15 @@ class KeyHistory:
         return ((change.key, change) for change in self.between(b"", None))
 
     def get(self, place: bytes) -> Any:
-        """Nothing: a restore neither compares a change with the present one, nor raises its modify index."""
+        """Returns None, because a restore neither compares a change with the current one nor raises its modify index."""
         return None
 
     def changed_after(self, index: int) -> Iterator[tuple[bytes, PastChange]]:
         return iter(())
 
     def apply(self, command: HistoryChange, moment: Moment) -> None:
-        """Raises ``Conflict`` before the first change."""
+        """Enables or disables the history of a prefix, or drops the earlier versions of a key. Raises ``Conflict`` before it changes
+        anything."""
         name, known = command.key, self.prefixes.get(command.key)
         if command.verb == HISTORY_VERB_ENABLE:
             prefix = known or self._new_prefix(name, moment)
@@ -119,21 +127,21 @@ class KeyHistory:
             self._trim(name, 1)
         elif known is None:
             raise Conflict("history is not enabled for exactly this prefix")
-        elif len(self.names) == 1:  # the numbers begin anew
+        elif len(self.names) == 1:  # this was the last prefix, so the change numbers restart
             self.set_prefix(name, None)
             self._changes, self._removals, self._sizes, self._dropped = SortedRecords(), [], HistorySizes(), b""
         else:
             self._disable(name)
 
     def concerns(self, changes: KeyChanges) -> bool:
-        """False if the changes surely make no version."""
+        """Whether the changes may create a version. False means that they certainly do not."""
         for key in changes.keys:
             if key.startswith(self.names):
                 return True
         return bool(changes.removed)
 
     def note(self, changes: KeyChanges, keys: KeyStore, made: Stamp) -> None:
-        """Notes the changes of a log entry. ``keys`` has them already."""
+        """Records the changes of a log entry, which have already been applied to ``keys``."""
         for key, (before, _) in changes.records.items():
             if (prefix := self.covering(key)) is None:
                 continue
@@ -152,7 +160,8 @@ class KeyHistory:
         self._sweep(SWEPT_CHUNKS)
 
     def begin_anew(self, moment: Moment) -> None:
-        """After a restore. The changes stay, but they do not tell what a key was at an index of this log."""
+        """Marks the history as complete only from this restore on. Earlier changes stay, but they do not show what a key was at an index of
+        this log."""
         base = self._sizes.newest()
         for prefix in self.prefixes.values():
             self.set_prefix(prefix.prefix, replace(prefix, complete_from=moment.index, complete_from_ns=moment.date_ns, base=base))
@@ -172,7 +181,7 @@ class KeyHistory:
 
     def _disable(self, name: bytes) -> None:
         end = end_of_prefix(name)
-        if self._name_of(name) != name:  # only a backup can bring a prefix within another one
+        if self._name_of(name) != name:  # only a backup can contain a prefix within another one
             self._forget(self.between(name, end))
         self.set_prefix(name, None)
         self._sizes.drop_prefix(name)
@@ -182,7 +191,7 @@ class KeyHistory:
         self._removals = [removal for removal in self._removals if removal[0]]
 
     def _removed_together(self, changes: KeyChanges) -> Iterator[Tree]:
-        """The keys with a history that were removed with a prefix, and not also changed one by one."""
+        """Yields the keys with a history that were deleted by prefix and not also changed individually."""
         for removed, records in changes.removed:
             for name in self.names:
                 if (removed.startswith(name) or name.startswith(removed)) and self._name_of(name) == name:
@@ -203,11 +212,11 @@ class KeyHistory:
         tables: list[SortedRecords[KeyValue]] = []
         for prefix, gone in trees:
             size = len(gone) * OVERHEAD
-            if count * OVERHEAD <= MAX_BYTES:  # more keys are dropped at once, whatever their sizes are
+            if count * OVERHEAD <= MAX_BYTES:  # a larger deletion is dropped immediately, whatever the sizes of its keys
                 size += sum([len(each.key) + len(each.value) for part in gone.parts() for each in part])
             self._sizes.add(self._name_of(prefix), number, made.time_ns, size)
             if tables and tables[-1].first(prefix, end_of_prefix(prefix)) is None:
-                tables[-1].put_back(gone)  # each later write looks at each table
+                tables[-1].put_back(gone)  # merged, because each later write scans each table
             else:
                 tables.append(gone)
         self._removals += [(table, number, made) for table in tables]
@@ -215,7 +224,7 @@ class KeyHistory:
     def _trim(self, key: bytes, keep: int) -> None:
         """Drops all versions of the key but the newest ``keep``."""
         for gone, number, made in self._removals:
-            for record in filter(None, (gone.get(key), gone.first(b""))):  # one more, so that removals go faster than keys come
+            for record in filter(None, (gone.get(key), gone.first(b""))):  # one extra, so that the table shrinks faster than keys are added
                 change = _removal(record, number, made)
                 self._changes.set(change.key, change)
                 gone.set(record.key, None)
@@ -229,12 +238,13 @@ class KeyHistory:
             self.put(replace(first, before=None, is_first=True))
 
     def _drop_oldest(self) -> None:
-        """Frees an eighth of the limit, because it looks at every change. The newest log entry stays if it fits."""
+        """Drops the oldest changes. Frees an eighth of the limit at a time, because it scans every change. The newest log entry stays if it
+        fits."""
         newest = self._sizes.of(self._sizes.newest())
         kept = 0 if newest > MAX_BYTES else max(newest, MAX_BYTES - MAX_BYTES // 8)
         last, time_ns = self._sizes.drop_oldest(self.size - kept)
         self._removals = [removal for removal in self._removals if removal[1] > last]
-        self._sweep(len(self._changes))  # what the last time has left
+        self._sweep(len(self._changes))  # finishes the previous sweep
         self._dropped, self._unswept = last.to_bytes(NUMBER_BYTES), b""
         for prefix in self.prefixes.values():
             if (index := last - prefix.base) > prefix.complete_from:

@@ -1,4 +1,4 @@
-"""The names of keys, cut at a separator: the folders of a prefix."""
+"""Lists key names truncated at a separator, like the entries of one directory. This implements Consul's ``?keys&separator=``."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from rostra.common.model.keys import KeyValue
 def cut_names(
     table: SortedRecords[KeyValue], prefix: bytes, separator: bytes, after: bytes, sees: Callable[[bytes], bool] | None
 ) -> Iterator[KeyValue | None]:
-    """Names cut at the separator, and None for each hidden key. Keys below a cut name are skipped, not read."""
+    """Yields the names under ``prefix`` that sort after ``after``, each truncated at the separator.
+
+    Yields None for each key that ``sees`` rejects. The other keys under a truncated name are skipped without being read.
+    """
     last = end_of_prefix(prefix)
     start: bytes | None = prefix
     if after >= prefix:
@@ -28,6 +31,6 @@ def cut_names(
 
 
 def cut_key(key: bytes, prefix: bytes, separator: bytes) -> bytes | None:
-    """The key up to the first separator behind the prefix; None if there is none."""
+    """Returns the key up to and including the first separator after the prefix, or None if there is no separator."""
     place = key.find(separator, len(prefix))
     return None if place < 0 else key[: place + len(separator)]

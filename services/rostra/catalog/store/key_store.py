@@ -1,7 +1,7 @@
-"""The keys with everything that depends on them: locks, deletions, and the notes of what the current command changed.
+"""The catalog's KV store: the keys, their locks, their tombstones, and a record of what the current command changed.
 
-There is no list of the topics that a changed key belongs to, because every prefix of it is one. ``KeyChanges`` names the keys, and
-``watched_keys`` finds the topics that are watched.
+It does not list the topics that a changed key belongs to, because every prefix of the key is a topic. ``KeyChanges`` names only the keys,
+and ``watched_keys`` finds the topics that are actually watched.
 """
 
 from __future__ import annotations
@@ -22,12 +22,14 @@ from rostra.common.model.keys import KeyValue
 
 
 class KeyChanges(Struct, frozen=True):
-    """The effect of one log entry on keys: keys that were written or removed one by one, and the prefixes and records that were removed
-    together. ``records`` has the record of each of ``keys`` before and after."""
+    """The effect of one log entry on keys."""
 
     keys: Sequence[bytes] = ()
+    """The keys that were written or deleted individually."""
     removed: Sequence[tuple[bytes, SortedRecords[KeyValue]]] = ()
+    """Each prefix that was deleted as a whole, with its records."""
     records: Mapping[bytes, tuple[KeyValue | None, KeyValue | None]] = {}
+    """The record before and after the entry, for each of ``keys``."""
 
     def __bool__(self) -> bool:
         return bool(self.keys or self.removed)
@@ -43,9 +45,10 @@ class KeyStore:
         self.locks = KeyLocks(journal)
         self.deletions = Deletions()
         self.restored_at = 0
-        """The log index of the restore that brought keys with the older indexes of Consul; 0: there was none."""
+        """The log index of the restore that imported keys with Consul's older indexes, or 0 if there was none."""
         self.lowest_lock_index = 0
-        """A new holder of a lock gets at least this lock index, which is above those of the clusters that this one continues."""
+        """The minimum lock index of a new lock holder. It is higher than all lock indexes of the clusters from which this one was
+        restored."""
         self._journal = journal
         self._records: SortedRecords[KeyValue] = SortedRecords()
         self._changed: dict[bytes, tuple[KeyValue | None, KeyValue | None]] = {}
@@ -60,11 +63,14 @@ class KeyStore:
         return key in self._records
 
     def get(self, key: bytes) -> KeyValue | None:
-        """The record of the key, or None."""
+        """Returns the record of the key, or None."""
         return self._records.get(key)
 
     def get_each(self, keys: Sequence[bytes]) -> list[KeyValue | None]:
-        """The record of each key, or None. Needs no search for each if few other keys lie between them. There is at least one key."""
+        """Returns the record of each key, or None for a missing one. ``keys`` must not be empty.
+
+        Uses one range scan instead of a search for each key if few other keys lie between them.
+        """
         limit = 4 * len(keys)
         between = list(islice(chain.from_iterable(self._records.parts(min(keys), max(keys) + b"\0")), limit))
         if len(between) == limit:
@@ -72,15 +78,15 @@ class KeyStore:
         return list(map({record.key: record for record in between}.get, keys))
 
     def below(self, prefix: bytes) -> SortedRecords[KeyValue]:
-        """The keys with the prefix as they are now; there may be a few others before and after them."""
+        """Returns a copy of the keys with the prefix. It may include a few other keys before and after them."""
         return self._records.copy(prefix, end_of_prefix(prefix))
 
     def first_below(self, prefix: bytes, count: int) -> list[KeyValue]:
-        """The first ``count`` keys with the prefix."""
+        """Returns the first ``count`` keys with the prefix."""
         return list(islice(chain.from_iterable(self._records.parts(prefix, end_of_prefix(prefix))), count))
 
     def capture(self) -> Iterator[tuple[bytes, KeyValue]]:
-        """All keys and records at the time of the call, in order."""
+        """Returns all keys and records at the time of the call, in order."""
         return ((record.key, record) for part in self._records.copy().drain() for record in part)
 
     def detach(self) -> SortedRecords[KeyValue]:
@@ -89,20 +95,20 @@ class KeyStore:
         return records
 
     def changed_after(self, index: int) -> Iterator[tuple[bytes, KeyValue]]:
-        """The keys that were written after that log index."""
+        """Returns the keys that were written after that log index."""
         return ((record.key, record) for record in self._records.changed_after(index))
 
     def index_of(self, key: bytes) -> int:
-        """The log index of the last change of the key, deletion included; 0: there was none."""
+        """Returns the log index of the last write or deletion of the key, or 0 if there was none."""
         record = self._records.get(key)
         return self.deletions.of(key) if record is None else max(record.modify_index, self.restored_at)
 
     def index_below(self, prefix: bytes) -> int:
-        """The log index of the last change of a key with the prefix, deletions included; 0: there was none."""
+        """Returns the log index of the last write or deletion of any key with the prefix, or 0 if there was none."""
         return max(self._records.newest(prefix, end_of_prefix(prefix)), self.deletions.below(prefix))
 
     def replace(self, old: KeyValue | None, new: KeyValue | None) -> None:
-        """Replaces the present record of a key. None stands for no record."""
+        """Replaces the current record of a key. None stands for no record."""
         either = old or new
         assert either is not None, "a change has a record before or after it"
         key = either.key
@@ -126,13 +132,13 @@ class KeyStore:
             self._journal.undo_with(partial(self._put_back, removed, locked))
 
     def load(self, record: KeyValue) -> None:
-        """Stores a record while the store is being filled. It is there after ``forget_changes``, and cannot be undone."""
+        """Queues a record while the store is being loaded. It becomes visible after ``forget_changes``, and cannot be undone."""
         if record.session or record.key in self.locks:
             self.locks.set_holder(record.key, record.session)
         self._loaded.append(record)
 
     def load_all(self, records: Sequence[KeyValue]) -> None:
-        """Has the effect of ``load`` for each record, but is faster if no lock is involved. There is at least one record."""
+        """Has the effect of ``load`` for each record, but is faster if no lock is involved. ``records`` must not be empty."""
         keys = [record.key for record in records]
         if any(map(attrgetter("session"), records)) or self.locks.between(min(keys), max(keys) + b"\0"):
             for record in records:
@@ -157,7 +163,7 @@ class KeyStore:
         return changes
 
     def forget_changes(self) -> None:
-        """Drops the notes about the current command, and stores the loaded records."""
+        """Discards the recorded changes of the current command, and stores the records that ``load`` has queued."""
         if self._loaded:
             self._records.extend(self._loaded)
             self._loaded = []

@@ -1,4 +1,4 @@
-"""The place in the log at which a command is applied."""
+"""The log index and time at which a command is applied."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from msgspec import Struct
 
 
 class Moment(Struct, frozen=True):
-    """Index and time of the log entry. The time is for durations, in nanoseconds, and never jumps (docs/design/consensus.md#time)."""
+    """The index and time of a log entry. ``time_ns`` is for measuring durations, and never jumps (docs/design/consensus.md#time)."""
 
     index: int
     time_ns: int
     date_lead_ns: int = 0
+    """How far the leader's wall clock is ahead of ``time_ns``."""
 
     @property
     def date_ns(self) -> int:
-        """The leader's wall clock. Older versions do not know it, so it is only for what is shown to people."""
+        """Returns the leader's wall-clock time. Older versions do not know it, so it must be used only for display."""
         return self.time_ns + self.date_lead_ns

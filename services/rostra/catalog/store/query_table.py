@@ -1,4 +1,4 @@
-"""The prepared queries, and how they are found by name."""
+"""The catalog's table of prepared queries, with lookup by name and by template prefix."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rostra.common.model.topics import QUERIES_TOPIC
 
 
 class QueryTable(Table[str, PreparedQuery]):
-    """Queries by folded ID, also by folded name and by folded session ID."""
+    """Prepared queries by lowercase ID, also indexed by lowercase name and by lowercase session ID."""
 
     __slots__ = ("_by_name", "_by_session", "_journal")
 
@@ -23,7 +23,7 @@ class QueryTable(Table[str, PreparedQuery]):
         self._by_session: dict[str, set[str]] = {}
 
     def set(self, key: str, record: PreparedQuery | None) -> None:
-        """Stores the query under its folded ID. None removes it."""
+        """Stores the query under its lowercase ID. None removes it."""
         old = self.get(key)
         self._journal.undo_with(partial(self.set, key, old))
         self._journal.touch(QUERIES_TOPIC, key)
@@ -43,12 +43,12 @@ class QueryTable(Table[str, PreparedQuery]):
         super().set(key, record)
 
     def named(self, name: str) -> PreparedQuery | None:
-        """The query or template with exactly that name, without case. With the empty name: the template for all names."""
+        """Returns the query or template with this name, ignoring case. The empty name returns the catch-all template."""
         key = self._by_name.get(name.lower())
         return None if key is None else self.get(key)
 
     def select(self, name: str) -> PreparedQuery | None:
-        """The query for a name: the one with that name, else the template with the longest matching prefix."""
+        """Returns the query with this name, or else the template with the longest matching prefix."""
         for length in range(min(len(name), MAX_NAME_LENGTH), -1, -1):
             found = self.named(name[:length])
             if found is not None and (found.is_template or length == len(name)):
@@ -56,5 +56,5 @@ class QueryTable(Table[str, PreparedQuery]):
         return None
 
     def bound_to(self, session: str) -> list[str]:
-        """The keys of the queries that end with the session of that folded ID, in order."""
+        """Returns the sorted keys of the queries that are deleted together with the session that has this lowercase ID."""
         return sorted(self._by_session.get(session, ()))

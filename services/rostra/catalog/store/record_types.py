@@ -1,6 +1,6 @@
 """The types of records in the catalog's tables: one row for each in ``RECORDS``. Snapshots, backups and restores read this registry.
 
-A new type needs a message in command.proto, a table in ``store``, a row here, and its place in both formats of backups
+A new type needs a message in command.proto, a table in ``store``, a row here, and support in both backup formats
 (``rostra.common.backup``). Records are written in the order of the rows. So a node must come before its services, and a service before its
 checks.
 """
@@ -32,7 +32,7 @@ R = TypeVar("R", bound=Changing)
 
 
 class RecordType(Struct, Generic[K, R], frozen=True):
-    """One type of record. Keys are folded, as in the store."""
+    """One type of record. Names and IDs in keys are in lower case, as in the store."""
 
     frame: str
     """Its field in ``rostra.v1.StateFrame``."""
@@ -40,15 +40,15 @@ class RecordType(Struct, Generic[K, R], frozen=True):
     table: Callable[[Store], Table[K, R] | KeyStore | KeyHistory]
     put: Callable[[Store, K, R], None]
     from_record: Callable[[Any], tuple[K, R]]
-    """The key and the stored record, for a record of a backup."""
+    """Converts a record of a backup to its key and its stored record."""
     to_record: Callable[[K, Any, Mapping[str, Node]], Record] = lambda key, record, nodes: record
-    """The reverse. The last argument is all nodes, by folded name."""
+    """The reverse of ``from_record``. The last argument maps lowercase names to nodes."""
     depends_on: Callable[[K, R], tuple[str, Any] | None] = lambda key, record: None
-    """Frame and key of the record that must exist before this one, if any."""
+    """Returns the frame name and key of the record that must be loaded before this one, if any."""
 
 
 def _access_type(frame: str, kind: type[A], table: Callable[[AccessTables], AccessTable[A]]) -> RecordType[str, A]:
-    """The row of a type of record of access control. They depend on none, because a link may lead nowhere."""
+    """Returns the row for a type of ACL record. These have no dependencies, because a reference to a policy or role may dangle."""
     return RecordType(
         frame=frame,
         type=kind,

@@ -1,4 +1,4 @@
-"""The sessions, and which of them end when a check or a node does."""
+"""The catalog's table of sessions, with an index of the sessions that must be invalidated when a check fails or a node is removed."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from rostra.common.model.topics import SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.model.virtual_nodes import has_virtual_name
 
 Binding: TypeAlias = tuple[str, str]
-"""Folded node name, and folded check ID; empty for the node itself."""
+"""Something that a session depends on: a lowercase node name and a lowercase check ID. An empty check ID means the node itself."""
 
 
 class SessionTable(Table[str, Session]):
-    """Sessions by folded ID."""
+    """Sessions by lowercase ID."""
 
     __slots__ = ("_bound", "_journal", "_lost", "changed", "endless")
 
@@ -26,15 +26,15 @@ class SessionTable(Table[str, Session]):
         super().__init__()
         self._journal = journal
         self._bound: dict[Binding, dict[str, None]] = {}
-        """The sessions that depend on each. The garbage collector would visit a set, but not a dictionary of strings."""
+        """The sessions that depend on each binding. The garbage collector would visit a set, but not a dictionary of strings."""
         self._lost: set[str] = set()
         self.endless: Counter[str] = Counter()
-        """The sessions with neither a TTL nor a check, by node. Only for names that a virtual node can have."""
+        """The number of sessions with neither a TTL nor a check, by node. Only for the names of virtual nodes, which have no agent."""
         self.changed: set[str] | None = None
-        """Collects the keys that are set, if the leader's timers have put a set here. It is no part of the replicated state."""
+        """Collects the keys of changed sessions, once the leader's timers have assigned a set. It is not part of the replicated state."""
 
     def set(self, key: str, record: Session | None) -> None:
-        """Stores the session under its folded ID. None removes it."""
+        """Stores the session under its lowercase ID. None removes it."""
         old = self.get(key)
         self._journal.undo_with(partial(self.set, key, old))
         self._journal.touch(SESSIONS_TOPIC, key)
@@ -59,21 +59,21 @@ class SessionTable(Table[str, Session]):
         super().set(key, record)
 
     def on(self, node: str) -> list[Session]:
-        """The sessions on the node of that folded name, in order of ID."""
+        """Returns the sessions on the node with this lowercase name, in order of ID."""
         return [session for key in sorted(self._bound.get((node, ""), ())) if (session := self.get(key)) is not None]
 
     def count_on(self, node: str) -> int:
-        """The number of sessions on the node of that folded name."""
+        """Returns the number of sessions on the node with this lowercase name."""
         return len(self._bound.get((node, ""), ()))
 
     def lose(self, binding: Binding) -> None:
-        """Notes that the check is critical, or that the check or node is gone."""
+        """Marks the sessions that depend on a check or node as invalid, because the check is critical or the check or node was removed."""
         bound = self._bound.get(binding)
         if bound:
             self._lost.update(bound)
 
     def take_lost(self) -> list[str]:
-        """The sessions that must end now, in order of ID."""
+        """Returns and clears the IDs of the sessions that must be destroyed now, in order."""
         if not self._lost:
             return []
         lost, self._lost = self._lost, set()
@@ -81,7 +81,7 @@ class SessionTable(Table[str, Session]):
 
 
 def bindings(session: Session) -> Iterator[Binding]:
-    """What the session depends on: its node, and checks on that node."""
+    """Yields what the session depends on: its node, and its checks on that node."""
     node = session.node.lower()
     yield node, ""
     for check in {check.lower() for check in (*session.node_checks, *session.service_checks) if check}:

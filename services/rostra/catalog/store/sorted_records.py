@@ -1,10 +1,10 @@
-"""Immutable records in order of their key (bytes), for a million keys: little memory, and a copy costs almost nothing.
+"""A sorted map of immutable records with byte keys, designed for a million keys: it needs little memory, and a copy is almost free.
 
-The records are in chunks, and a chunk never changes: a write replaces its chunk in the list of chunks. So a copy of a part of that list
-shows these records as they are at that moment. Lists, snapshots and backups read such a copy while the table changes. A range is removed by
-its chunks, not record by record.
+The records are stored in immutable chunks: a write replaces one chunk in the list of chunks. A copy of part of that list is therefore a
+consistent snapshot of those records. Lists, snapshots and backups read such a copy while the table changes. A range is removed chunk by
+chunk, not record by record.
 
-Each chunk knows the highest modify index in it. So the last change below a prefix needs no look at every record.
+Each chunk stores its highest modify index, so the last change under a prefix is found without reading every record.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from msgspec import Struct, defstruct
 from msgspec.structs import astuple
 
 MAX_CHUNK: Final = 64
-"""Most records in a chunk. A write copies one chunk."""
+"""The maximum number of records in a chunk. A write copies one chunk."""
 SMALL_CHUNK: Final = 8
 """A chunk that shrinks below this size joins the next one, if both together are at most half full."""
 
@@ -42,7 +42,7 @@ keys."""
 
 
 class _Chunk(Struct, frozen=True, gc=False):
-    """Records in order; at least one. ``newest`` is their highest modify index."""
+    """One or more records in order. ``first`` is their lowest key, and ``newest`` their highest modify index."""
 
     first: bytes
     newest: int
@@ -50,7 +50,7 @@ class _Chunk(Struct, frozen=True, gc=False):
     packed: Struct
 
     def before(self, key: bytes, least: int = 0) -> int:
-        """How many records have a lower key. It touches only those that it compares, because each is a miss of the CPU's cache."""
+        """Returns how many records have a lower key. Reads only the records that it compares, because each one is a CPU cache miss."""
         packed = self.packed
         return bisect_left(_FIELDS, key, least, self.count, key=lambda name: getattr(packed, name).key)
 
@@ -63,13 +63,13 @@ _modify_index = attrgetter("modify_index")
 
 
 def end_of_prefix(prefix: bytes) -> bytes | None:
-    """The first key after all keys that begin with ``prefix``; None if there is no such key."""
+    """Returns the first key after all keys that start with ``prefix``, or None if there is no such key."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes([kept[-1] + 1]) if kept else None
 
 
 class SortedRecords(Generic[R]):
-    """Records by key. Ranges go from ``first`` on up to, but without, ``last``; None means the end of the table."""
+    """Records by key. A range includes ``first`` and excludes ``last``; a ``last`` of None means the end of the table."""
 
     __slots__ = ("_chunks", "_length")
 
@@ -88,7 +88,7 @@ class SortedRecords(Generic[R]):
             yield from part
 
     def get(self, key: bytes) -> R | None:
-        """The record under that key, or None."""
+        """Returns the record under that key, or None."""
         if not self._chunks:
             return None
         chunk = self._chunks[self._place(key)]
@@ -97,7 +97,7 @@ class SortedRecords(Generic[R]):
         return record if record is not None and record.key == key else None
 
     def first(self, first: bytes, last: bytes | None = None) -> R | None:
-        """The first record of a range, or None."""
+        """Returns the first record of a range, or None."""
         for place in range(self._place(first), len(self._chunks)):
             records = self._records(place)
             at = bisect_left(records, first, key=_key)
@@ -106,7 +106,7 @@ class SortedRecords(Generic[R]):
         return None
 
     def parts(self, first: bytes = b"", last: bytes | None = None) -> Iterator[tuple[R, ...]]:
-        """The records of a range, in parts of at most ``MAX_CHUNK``. The table must not change meanwhile: use a copy if it may."""
+        """Yields the records of a range, in parts of at most ``MAX_CHUNK``. The table must not change meanwhile: use a copy if it may."""
         for place in range(self._place(first), len(self._chunks)):
             if last is not None and self._chunks[place].first >= last:
                 return
@@ -114,7 +114,7 @@ class SortedRecords(Generic[R]):
                 yield part
 
     def newest(self, first: bytes = b"", last: bytes | None = None) -> int:
-        """The highest modify index in a range; 0 if it is empty."""
+        """Returns the highest modify index in a range, or 0 if it is empty."""
         if not self._chunks:
             return 0
         low, high = self._span(first, last)
@@ -122,13 +122,13 @@ class SortedRecords(Generic[R]):
         return max([0, *map(_modify_index, ends), *map(_newest, self._chunks[low + 1 : high])])
 
     def changed_after(self, index: int) -> Iterator[R]:
-        """The records with a higher modify index."""
+        """Yields the records whose modify index is higher than ``index``."""
         for place, chunk in enumerate(self._chunks):
             if chunk.newest > index:
                 yield from (record for record in self._records(place) if record.modify_index > index)
 
     def copy(self, first: bytes = b"", last: bytes | None = None) -> SortedRecords[R]:
-        """The records of a range as they are now; there may be a few more at both ends."""
+        """Returns a snapshot of a range. It may include a few more records at both ends."""
         copied: SortedRecords[R] = SortedRecords()
         if self._chunks:
             low, high = self._span(first, last)
@@ -184,7 +184,10 @@ class SortedRecords(Generic[R]):
         return removed
 
     def retain(self, choose: Callable[[Sequence[R]], Sequence[R]], first: bytes, chunks: int) -> bytes | None:
-        """Keeps of so many chunks, from ``first`` on, the records that ``choose`` returns for each. Returns the key to go on with."""
+        """Filters ``chunks`` chunks, starting at ``first``: only the records that ``choose`` returns for each chunk are kept.
+
+        Returns the key at which to continue, or None at the end of the table.
+        """
         low = self._place(first)
         before, after = self._chunks[:low], self._chunks[low + chunks :]
         chosen = (choose(self._records(place)) for place in range(low, len(self._chunks) - len(after)))
@@ -192,7 +195,7 @@ class SortedRecords(Generic[R]):
         return after[0].first if after else None
 
     def put_back(self, removed: SortedRecords[R]) -> None:
-        """Adds the records of a range that has none."""
+        """Inserts the records that ``remove`` returned. This table must have no records in their range."""
         if not self._chunks:
             self._set_chunks(removed._chunks.copy())
         elif removed._chunks:
@@ -204,7 +207,8 @@ class SortedRecords(Generic[R]):
             self._length += len(removed)
 
     def drain(self) -> Iterator[tuple[R, ...]]:
-        """Takes all records out, in parts. So a copy does not keep old records longer than needed, and they are not all freed at once."""
+        """Removes and yields all records, chunk by chunk. A copy thus holds old records no longer than needed, and they are freed
+        gradually."""
         self._chunks.reverse()
         while self._chunks:
             records = self._records(-1)
@@ -220,26 +224,26 @@ class SortedRecords(Generic[R]):
         return cast("tuple[R, ...]", astuple(chunk.packed)[: chunk.count])
 
     def _part(self, place: int, first: bytes, last: bytes | None) -> tuple[R, ...]:
-        """The records of a chunk that are in the range."""
+        """Returns the records of a chunk that are in the range."""
         chunk = self._chunks[place]
         start = 0 if first <= chunk.first else chunk.before(first)
         end = chunk.count if last is None or getattr(chunk.packed, _FIELDS[chunk.count - 1]).key < last else chunk.before(last, start)
         return self._records(place) if end - start == chunk.count else tuple(map(getattr, repeat(chunk.packed), _FIELDS[start:end]))
 
     def _place(self, key: bytes) -> int:
-        """The place of the only chunk that may hold the key."""
+        """Returns the position of the only chunk that may hold the key."""
         return max(bisect_right(self._chunks, key, key=_first) - 1, 0)
 
     def _span(self, first: bytes, last: bytes | None) -> tuple[int, int]:
-        """The places of the first and last chunk that may hold keys of the range."""
+        """Returns the positions of the first and last chunk that may hold keys of the range."""
         low = self._place(first)
         return low, len(self._chunks) - 1 if last is None else max(low, self._place(last))
 
     def _put(self, place: int, records: tuple[R, ...], old: R | None, new: R | None) -> None:
-        """Replaces a chunk, whose record ``old`` was replaced by ``new``."""
+        """Replaces a chunk by ``records``, in which ``new`` has replaced ``old``. Splits or merges chunks as needed."""
         chunks = self._chunks
         if len(records) > MAX_CHUNK:
-            # New keys are often behind all others, and the full chunk then stays full.
+            # New keys often sort after all others, so the last chunk is split at its end and stays full.
             middle = len(records) // 2 if place + 1 < len(chunks) else MAX_CHUNK
             chunks[place : place + 1] = [_chunk(records[:middle]), _chunk(records[middle:])]
         elif not records:
@@ -254,5 +258,5 @@ class SortedRecords(Generic[R]):
 
 
 def _chunk(records: tuple[R, ...], newest: int = 0) -> _Chunk:
-    """``newest``: the highest modify index, if it is known."""
+    """Builds a chunk. ``newest`` is the highest modify index, or 0 if it must be calculated."""
     return _Chunk(records[0].key, newest or max(map(_modify_index, records)), len(records), _Packed(*records))

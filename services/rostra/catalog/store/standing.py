@@ -1,7 +1,7 @@
-"""The state of a check, a node or an instance, and since when it is in this state.
+"""Derives the health state of a node or an instance from its checks, and the time since which it has been in that state.
 
-The worst check decides. An instance is in its present state since the first of the checks in that state came into it. While all are
-passing, it is so since the last of them began to pass.
+The worst check determines the state. The state dates from when the first check entered it. If all checks are passing, it dates from when
+the last of them started to pass.
 """
 
 from __future__ import annotations
@@ -15,12 +15,14 @@ from msgspec import Struct
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus
 
 MAX_REASON: Final = 200
-"""Most characters of a reason."""
+"""The maximum length of a reason, in characters."""
 
 
 class State(enum.IntEnum):
-    """The state of a check, an instance, a service or a node, a worse one with a higher number. The numbers are those of ``HealthState`` in
-    the contract. Maintenance hides all other faults, because an operator knows of it."""
+    """The health state of a check, an instance, a service or a node. A worse state has a higher number.
+
+    The numbers match ``HealthState`` in the contract. Maintenance hides all other failures, because an operator already knows about it.
+    """
 
     PASSING = 1
     WARNING = 2
@@ -29,15 +31,17 @@ class State(enum.IntEnum):
 
 
 class Standing(Struct, frozen=True, gc=False):
-    """A state, since when (nanoseconds since 1970; 0: unknown), and the check that decides; None: there are no checks."""
+    """A health state with its start time and its cause."""
 
     state: State
     since_ns: int = 0
+    """When the state started, in nanoseconds since 1970, or 0 if unknown."""
     check: Check | None = None
+    """The check that determines the state, or None if there are no checks."""
 
     @property
     def reason(self) -> str:
-        """Why the state is not passing: the first line that the check says."""
+        """Returns why the state is not passing: the first line of the check's output."""
         return "" if self.check is None or self.state is State.PASSING else reason_of(self.check)
 
 
@@ -53,7 +57,7 @@ WITHOUT_CHECKS: Final = Standing(PASSING)
 
 
 def standing_of(checks: Iterable[Check]) -> Standing:
-    """The standing of something that has these checks."""
+    """Returns the combined health of a node or instance that has these checks."""
     found = WITHOUT_CHECKS
     for check in checks:
         if check.status is CHECK_PASSING and found.state is PASSING and check.status_since_ns <= found.since_ns:
@@ -63,7 +67,7 @@ def standing_of(checks: Iterable[Check]) -> Standing:
 
 
 def worse(one: Standing, other: Standing) -> Standing:
-    """The standing of something that depends on both."""
+    """Returns the combined health of something that depends on both."""
     if one.state is not other.state:
         return one if one.state > other.state else other
     if one.state is PASSING:
@@ -72,7 +76,7 @@ def worse(one: Standing, other: Standing) -> Standing:
 
 
 def state_of(check: Check) -> State:
-    """The state of the check. A critical maintenance check means that an operator took the node or service out of use."""
+    """Returns the state of the check. A critical maintenance check means that an operator took the node or service out of use."""
     if check.status is CHECK_PASSING:
         return PASSING
     if check.status is _CHECK_WARNING:
@@ -82,7 +86,10 @@ def state_of(check: Check) -> State:
 
 
 def reason_of(check: Check) -> str:
-    """The first line of the check's output, shortened. Without output, of its notes, which say why there is maintenance; else its name."""
+    """Returns the first line of the check's output, shortened.
+
+    Without output, uses its notes (which hold the reason for maintenance), then its name, then its ID.
+    """
     for text in (check.output, check.notes, check.name):
         line = text.strip().partition("\n")[0].strip()
         if line:

@@ -1,8 +1,8 @@
-"""The catalog's tables with their derived indexes. Every change also notes the topics that it touches.
+"""The catalog's tables with their derived indexes. Every change also records which topics it touches, so that watchers can be updated.
 
-Names and IDs are compared without case, as in Consul 1.8.7. Records keep their original spelling. Only ``set_node``, ``set_coordinate``,
-``set_service`` and ``set_check`` change the catalog. Each keeps the derived indexes correct and can be rolled back. All but
-``set_coordinate`` note which entries of which topics they touch. Sessions, keys, queries and access control have tables with the same
+Names and IDs are compared in lower case ("folded"), as in Consul 1.8.7. Records keep their original spelling. Only ``set_node``,
+``set_coordinate``, ``set_service`` and ``set_check`` change the catalog. Each keeps the derived indexes correct and can be rolled back. All
+but ``set_coordinate`` record which entries of which topics they touch. Sessions, keys, queries and access control have tables with the same
 properties.
 """
 
@@ -54,12 +54,12 @@ _STATE_TOPICS = {status: Topic(TopicKind.CHECKS, status.value) for status in Hea
 
 
 def fold(name: str) -> str:
-    """The form in which names and IDs are compared."""
+    """Returns the form in which names and IDs are compared."""
     return name.lower()
 
 
 class NameUse(Struct, gc=False):
-    """The number of instances and the tags in use of one service name. Names that differ in case are counted apart."""
+    """The number of instances and the tags in use of one service name. Names that differ in case are counted separately."""
 
     instances: int = 0
     tags: dict[str, int] = {}
@@ -95,23 +95,25 @@ class Store:
         self.queries = QueryTable(self._journal)
         self.access = AccessTables(self._journal)
         self.virtual = VirtualIndex()
+        """The index of virtual nodes, which hold the instances that were registered without an agent."""
         self.runner_checks: dict[Key, Check] = {}
-        """The checks whose definition only a runner can run, in no particular order."""
+        """The checks that a health checker must actively run (unlike TTL checks), in no particular order."""
         self.faults = Faults()
         self.effects: list[Effect] = []
-        """What the changes since the last commit mean for people."""
+        """The changes since the last commit, as the web console shows them to users."""
         self.renamed: set[tuple[Topic, str]] = set()
-        """Topics and keys of the entries whose node or service has a new name, so that other tokens may see them. ``Publications``
-        empties it. It is no part of the replicated state."""
+        """The topics and keys of the entries whose node or service was renamed, which can change the tokens that may see them.
+        ``Publications`` empties the set. It is not part of the replicated state."""
         self.name_uses: SortedDict[str, NameUse] = SortedDict()
         self.coordinates: dict[str, Coordinate] = {}
         """The coordinates of the nodes that have one, by exact name."""
         self.agents: dict[str, None] = {}
         """The folded names of the nodes that have ``serfHealth``, in no particular order."""
         self.mark = object()
-        """Replaced when a node, a service or a check changes."""
+        """Replaced by a new object whenever a node, a service or a check changes, so that caches can detect a change."""
         self.agents_mark = object()
-        """Replaced when a node, a ``serfHealth`` or the service of a server changes. Unlike a count, it is never that of another store."""
+        """Replaced when a node, a ``serfHealth`` check or the service of a server changes. Unlike a counter, it never equals the marker of
+        another store."""
         self.addresses: KeyGroups[str] = KeyGroups()
         """The keys of the instances that have an IP address of their own, by ``canonical_address``."""
         self._node_of_id: dict[str, str] = {}
@@ -124,50 +126,50 @@ class Store:
     # --- reading ---
 
     def node_with_id(self, node_id: str) -> Node | None:
-        """The node with that UUID, or None."""
+        """Returns the node with that UUID, or None."""
         key = self._node_of_id.get(fold(node_id))
         return None if key is None else self.nodes.get(key)
 
     def node(self, key: str) -> Node | None:
-        """The node of that folded name as topics show it: without its coordinate, because each coordinate change would wake every watcher
-        of nodes."""
+        """Returns the node of that folded name as topics show it: without its coordinate, because each coordinate change would wake every
+        watcher of nodes."""
         return without_coordinate(self.nodes.get(key))
 
     def services_on(self, node: str) -> list[Service]:
-        """Services on the node of that folded name, in order of ID."""
+        """Returns the services on the node of that folded name, in order of ID."""
         return self.services.between((node, ""), (f"{node}\0", ""))
 
     def checks_on(self, node: str) -> list[Check]:
-        """Checks on the node of that folded name, including those of its services, in order of ID."""
+        """Returns the checks on the node of that folded name, including those of its services, in order of ID."""
         return self.checks.between((node, ""), (f"{node}\0", ""))
 
     def checks_of(self, node: str, service_id: str) -> list[Check]:
-        """Checks of that service, or of the node itself when the (folded) ID is empty, in order of ID."""
+        """Returns the checks of that service, or of the node itself when the (folded) ID is empty, in order of ID."""
         return self.checks.all_of(self._checks_of.of((node, service_id)))
 
     def checks_in(self, status: HealthStatus) -> list[Check]:
-        """Checks in that state in order of node and ID."""
+        """Returns the checks in that state in order of node and ID."""
         return self.checks.all_of(self._checks_in[status])
 
     def checks_behind(self, status: HealthStatus, key: Key, limit: int) -> list[tuple[Key, Check]]:
-        """At most ``limit`` keys and checks in that state behind ``key``, in order."""
+        """Returns at most ``limit`` checks in that state whose keys sort after ``key``, in order and with their keys."""
         keys = list(islice(self._checks_in[status].irange(key, inclusive=(False, True)), limit))
         return list(zip(keys, self.checks.all_of(keys), strict=True))
 
     def capture_checks(self, status: HealthStatus | None) -> Iterator[Check]:
-        """The checks that are in that state at the time of the call, in order of node and ID. None: in any state."""
+        """Returns the checks that are in that state at the time of the call, in order of node and ID. None selects all states."""
         return map(self.checks.finder(is_frozen=True), self.checks.keys() if status is None else list(self._checks_in[status]))
 
     def check_keys(self, *, is_frozen: bool) -> Mapping[Key, Sequence[Key]]:
-        """The keys of the checks of each instance, and under an empty ID those of each node."""
+        """Returns the keys of the checks of each instance. The checks of a node itself are under an empty service ID."""
         return self._checks_of.by_name(is_frozen=is_frozen)
 
     def count_instances(self, service: str) -> int:
-        """The number of instances of the service of that folded name."""
+        """Returns the number of instances of the service of that folded name."""
         return len(self._instances.of(service))
 
     def count_checks_in(self, status: HealthStatus) -> int:
-        """The number of checks in that state."""
+        """Returns the number of checks in that state."""
         return len(self._checks_in[status])
 
     def has_instances(self, service: str) -> bool:
@@ -175,26 +177,28 @@ class Store:
         return service in self._instances
 
     def instances(self, service: str) -> list[ServiceInstance]:
-        """Instances of the service of that folded name, in order of node and ID."""
+        """Returns the instances of the service of that folded name, in order of node and ID."""
         return [instance for key in self._instances.of(service) if (instance := self.instance(key)) is not None]
 
     def instance_keys(self, service: str) -> list[Key]:
-        """The keys of the instances of the service of that folded name, in order."""
+        """Returns the keys of the instances of the service of that folded name, in order."""
         return list(self._instances.of(service))
 
     def instances_behind(self, service: str, key: Key, limit: int) -> list[tuple[Key, ServiceInstance]]:
-        """At most ``limit`` keys and instances of the service of that folded name behind ``key``, in order."""
+        """Returns at most ``limit`` instances of the service of that folded name whose keys sort after ``key``, in order and with their
+        keys."""
         return [(each, found) for each in self._instances.behind(service, key, limit) if (found := self.instance(each)) is not None]
 
     def services_named(self, name: str) -> Iterator[tuple[Key, Service, list[Check]]]:
-        """The instances of the service of that folded name with their keys and own checks, in order. The store may change meanwhile."""
+        """Yields the instances of the service of that folded name with their keys and own checks, in order. The store may change
+        meanwhile."""
         for key in self.instance_keys(name):
             service = self.services.get(key)
             if service is not None:
                 yield key, service, self.checks.all_of(self._checks_of.of(key))
 
     def instance(self, key: Key) -> ServiceInstance | None:
-        """The instance with its node and every check that concerns it."""
+        """Returns the instance with its node and every check that concerns it."""
         node, service = self.node(key[0]), self.services.get(key)
         if node is None or service is None:
             return None
@@ -202,16 +206,16 @@ class Store:
         return ServiceInstance(node, service, tuple(checks))
 
     def summary(self, name: str) -> ServiceSummary | None:
-        """The summary of the service name in this exact spelling."""
+        """Returns the summary of the service name in this exact spelling."""
         use = self.name_uses.get(name)
         return None if use is None else ServiceSummary(name, tuple(sorted(use.tags)), use.instances)
 
     def summaries(self) -> list[ServiceSummary]:
-        """The summaries of all service names, in order."""
+        """Returns the summaries of all service names, in order."""
         return list(self.capture_summaries())
 
     def capture_summaries(self) -> Iterator[ServiceSummary]:
-        """The same at the time of the call. Each is made when it is requested."""
+        """Returns the summaries as of this call. Each is built lazily."""
         names = list(self.name_uses)
         uses = list(map(self.name_uses.__getitem__, names))
         tags, counts = list(map(tuple, map(attrgetter("tags"), uses))), list(map(attrgetter("instances"), uses))
@@ -221,7 +225,8 @@ class Store:
 
     @contextmanager
     def loading(self) -> Iterator[None]:
-        """Commits the changes of the block, and skips most notes about their topics and effects. For a store without watchers."""
+        """Commits the changes of the ``with`` block without recording most of their topics and effects. Only for a store without
+        watchers."""
         self._is_loading = True
         try:
             yield
@@ -342,8 +347,11 @@ class Store:
                 self.agents[key[0]] = None
 
     def commit(self) -> Touched:
-        """Keeps all changes since the last commit, and returns what they touched. ``effects`` and ``KeyStore.commit`` return more, if they
-        are called before."""
+        """Makes all changes since the last commit permanent, and returns the topics that they touched.
+
+        This also clears ``effects`` and the changes of keys. A caller that needs them must first read ``effects`` and call
+        ``KeyStore.commit``.
+        """
         self.keys.forget_changes()
         self._touched_services.clear()
         if self.effects:
@@ -376,8 +384,10 @@ class Store:
             self.coordinates[node.name] = node.coordinate
 
     def _touch_check(self, owner: Key, old: Check | None, new: Check | None) -> None:
-        """Notes what a change of a check touches, and its effect. Both records, if there are two, belong to ``owner``: a service, or the
-        node if the ID is empty."""
+        """Records the topics that a change of a check touches, and its effect.
+
+        ``old`` and ``new`` both belong to ``owner``: a service, or the node if the service ID is empty.
+        """
         node = self.nodes.get(owner[0])
         assert node is not None, "a check needs its node"
         is_fault = (old is not None and old.status is not CHECK_PASSING) or (new is not None and new.status is not CHECK_PASSING)
@@ -428,5 +438,5 @@ class Store:
 
 
 def without_coordinate(node: Node | None) -> Node | None:
-    """The node without its coordinate; the identical object if it has none."""
+    """Returns the node without its coordinate, or the same object if it has none."""
     return node if node is None or node.coordinate is None else replace(node, coordinate=None)

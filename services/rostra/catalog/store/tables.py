@@ -1,7 +1,7 @@
-"""A table of immutable records in order of key, which can be captured at the cost of a shallow copy.
+"""The basic table of the catalog's store: immutable records in order of key. A snapshot of a table costs only a shallow copy.
 
-Records never change, so a captured table stays valid while the live one changes. A snapshot is encoded from the capture in small steps,
-while entries are applied.
+Records never change, so a captured copy stays valid while the live table changes. A snapshot can therefore be encoded from the copy in
+small steps while further log entries are applied.
 """
 
 from __future__ import annotations
@@ -41,28 +41,28 @@ class Table(Generic[K, R]):
         return key in self._records
 
     def __iter__(self) -> Iterator[R]:
-        """Records in order of key."""
+        """Yields the records in order of key."""
         records = self._records
         return (records[key] for key in self._order)
 
     def items(self) -> Iterable[tuple[K, R]]:
-        """Keys and records, in no particular order."""
+        """Returns the keys and records, in no particular order."""
         return self._records.items()
 
     def keys(self) -> list[K]:
-        """A copy of the keys, in order."""
+        """Returns a copy of the keys, in order."""
         return list(self._order)
 
     def values(self) -> list[R]:
-        """A copy of the list of records, in no particular order."""
+        """Returns a copy of the list of records, in no particular order."""
         return list(self._records.values())
 
     def get(self, key: K) -> R | None:
-        """The record under that key, or None."""
+        """Returns the record under that key, or None."""
         return self._records.get(key)
 
     def all_of(self, keys: Iterable[K]) -> list[R]:
-        """The records under these keys, which must exist."""
+        """Returns the records under these keys, which must exist."""
         return list(map(self._records.__getitem__, keys))
 
     def set(self, key: K, record: R | None) -> None:
@@ -76,35 +76,35 @@ class Table(Generic[K, R]):
             self._records[key] = record
 
     def between(self, first: K, last: K) -> list[R]:
-        """Records with keys from ``first`` on and before ``last``, in order."""
+        """Returns the records with keys from ``first`` (inclusive) to ``last`` (exclusive), in order."""
         records = self._records
         return [records[key] for key in self._order.irange(first, last, inclusive=(True, False))]
 
     def behind(self, key: K, limit: int) -> list[tuple[K, R]]:
-        """At most ``limit`` keys and records behind ``key``, in order."""
+        """Returns at most ``limit`` keys that sort after ``key``, in order and with their records."""
         records = self._records
         return [(each, records[each]) for each in islice(self._order.irange(key, inclusive=(False, True)), limit)]
 
     def changed_after(self, index: int) -> Iterator[tuple[K, R]]:
-        """Keys and records with a higher modify index."""
+        """Returns the keys and records whose modify index is higher than ``index``."""
         return ((key, record) for key, record in self._records.items() if record.modify_index > index)
 
     def capture(self) -> Iterator[tuple[K, R]]:
-        """All keys and records at the time of the call, in order. The copy takes 2 ms for 100,000 records."""
+        """Returns all keys and records at the time of the call, in order. The copy takes 2 ms for 100,000 records."""
         records = self._records.copy()
         return ((key, records.pop(key)) for key in self.keys())  # records that were replaced meanwhile are freed one by one
 
     def finder(self, *, is_frozen: bool) -> Callable[[K], R]:
-        """A function that returns the record under a key, which must exist. ``is_frozen``: as the table is at this call."""
+        """Returns a lookup function for keys that exist. With ``is_frozen``, it reads a copy that later changes do not affect."""
         return (self._records.copy() if is_frozen else self._records).__getitem__
 
     def frozen(self) -> FrozenTable[K, R]:
-        """The same copy, for look-ups."""
+        """Returns a read-only copy that supports lookups and ranges."""
         return FrozenTable(self._records.copy(), self.keys())
 
 
 class FrozenTable(Generic[K, R]):
-    """A table as it was at one time."""
+    """A read-only copy of a ``Table``."""
 
     __slots__ = ("_order", "_records")
 
@@ -116,13 +116,13 @@ class FrozenTable(Generic[K, R]):
         return self._records[key]
 
     def __iter__(self) -> Iterator[R]:
-        """Records in order of key."""
+        """Yields the records in order of key."""
         return map(self._records.__getitem__, self._order)
 
     def between(self, first: Any, last: Any) -> Iterator[R]:
-        """As ``Table.between``."""
+        """Returns the records with keys from ``first`` (inclusive) to ``last`` (exclusive), in order."""
         return map(self._records.__getitem__, self._order[bisect_left(self._order, first) : bisect_left(self._order, last)])
 
 
 Key: TypeAlias = tuple[str, str]
-"""Folded node name, then folded service or check ID."""
+"""The table key of a service or check: the node name and the service or check ID, both in lower case."""

@@ -1,7 +1,8 @@
-"""The log index at which each topic last changed, including deletions, in bounded space (docs/architecture.md, "A blocking query").
+"""Tracks the log index at which each topic last changed, which blocking queries wait on (docs/architecture.md, "A blocking query").
 
-The topics of removed nodes and services are remembered up to a limit. The oldest are then forgotten. Every forgotten topic last changed at
-the index *floor* or before, which is all that servers up to 0.5 know. ``forgotten`` has a closer bound.
+Deletions count as changes. To bound memory, only a limited number of topics of removed nodes and services is remembered, and the oldest are
+forgotten. Every forgotten topic last changed at or before the index ``floor``, which is all that servers up to version 0.5 know.
+``forgotten`` has a tighter bound.
 """
 
 from __future__ import annotations
@@ -13,22 +14,25 @@ from rostra.catalog.store.forgotten import END, Forgotten
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, SESSIONS_TOPIC, SHARED_INDEX, SOME_SESSIONS, Topic
 
 MAX_FORGOTTEN: Final = 16_384
-"""Most topics of removed nodes and services that are remembered."""
+"""The maximum number of remembered topics of removed nodes and services."""
 
 
 def topic_order(topic: Topic) -> tuple[int, str]:
-    """The fixed order of topics that changed at the same index."""
+    """Returns the sort key that gives a deterministic order to topics that changed at the same index."""
     return (topic.kind.value, topic.name)
 
 
 def forgotten_name(topic: Topic) -> bytes:
-    """The name of a topic in ``TopicIndexes.forgotten``."""
+    """Returns the name of a topic in ``TopicIndexes.forgotten``."""
     return b"%c%b" % (topic.kind.value, topic.name.encode(errors="surrogatepass"))
 
 
 class TopicIndexes:
-    """The last change of each topic. Changes must arrive in order of index. ``lives`` says whether a topic's node or service exists; lists
-    always exist. ``calculate`` returns the index of a topic that is not recorded here, because the state itself shows it; else None."""
+    """The index of each topic's last change. Changes must arrive in order of index.
+
+    ``lives`` returns whether a topic's node or service exists; the topics of lists always exist. ``calculate`` returns the index of a topic
+    that is derived from the state instead of being recorded here, and None for any other topic.
+    """
 
     def __init__(
         self, lives: Callable[[Topic], bool], *, calculate: Callable[[Topic], int | None] = lambda topic: None, limit: int = MAX_FORGOTTEN
@@ -45,7 +49,7 @@ class TopicIndexes:
         return len(self._live) + len(self._gone)
 
     def of(self, topic: Topic) -> int:
-        """The index of the topic's last change. For a forgotten topic, the latest possible index."""
+        """Returns the index of the topic's last change. For a forgotten topic, returns an upper bound."""
         if topic.kind in SOME_SESSIONS:
             topic = SESSIONS_TOPIC
         elif topic.kind in SHARED_INDEX:  # older servers would reject a snapshot with an index for each address
@@ -78,17 +82,18 @@ class TopicIndexes:
             self.forgotten.fold()
 
     def align(self) -> None:
-        """Takes the indexes of a server that has just loaded a snapshot of 0.5. None is lower than before."""
+        """Adopts the indexes that a server would have after loading a snapshot of version 0.5. No index decreases."""
         self.forgotten.reset(self.floor)
-        if self.of(SERVICES_WITH_INSTANCES) <= self.floor:  # it is in no snapshot
+        if self.of(SERVICES_WITH_INSTANCES) <= self.floor:  # snapshots do not store this topic
             self._live.pop(SERVICES_WITH_INSTANCES, None)
 
     def capture(self) -> tuple[dict[Topic, int], dict[Topic, int]]:
-        """Copies of the indexes: of existing topics, and of removed ones in the fixed order of ``load``."""
+        """Returns copies of the indexes of existing topics and of removed topics. The removed ones are in the order that ``load``
+        restores."""
         return self._live.copy(), self._gone.copy()
 
     def load(self, floor: int, notes: Iterable[tuple[Topic, int]]) -> None:
-        """Loads the indexes of a snapshot. The tables must be loaded before."""
+        """Loads the indexes of a snapshot. The tables must be loaded first."""
         self.floor = floor
         self.forgotten.reset(floor)
         for topic, index in sorted(notes, key=lambda note: (note[1], topic_order(note[0]))):

@@ -1,11 +1,14 @@
-"""The types of topics that clients can watch (``TopicKind`` in catalog_stream.proto): one row for each in ``TOPICS``.
+"""The registry of the types of topics that clients can watch (``TopicKind`` in catalog_stream.proto): one row for each in ``TOPICS``.
 
-A new type needs a number in the contract and in ``TopicKind``, a row here, and the notes in ``store`` that touch the topic. A new type of
-entry value also needs a row in ``rostra.common.model.proto_topics``. Snapshots store the last change of each topic, in the order of the
-rows.
+A topic is a part of the catalog, such as one service, and consists of entries by key. A row defines how to read them from the store.
 
-Topics of keys are special: their number has no limit, because every prefix is one. So their indexes are calculated from the records, and
-``watched_keys`` finds those that a change touches. Topics of some sessions have the index of all sessions.
+A new type needs a number in the contract and in ``TopicKind``, a row here, and calls in ``store`` that mark the topic as touched. A new
+type of entry value also needs a row in ``rostra.common.model.proto_topics``. Snapshots store the last change of each topic, in the order of
+the rows.
+
+Topics of keys are special: their number is unlimited, because every prefix is a topic. Their indexes are therefore calculated from the
+records, and ``watched_keys`` finds those that a change touches. The topics of one session and of one node's sessions share the index of all
+sessions.
 """
 
 from __future__ import annotations
@@ -47,19 +50,19 @@ _MODIFY_INDEX: Final = attrgetter("modify_index")
 
 
 class TopicType(Struct, frozen=True):
-    """One type of topic. Names are folded."""
+    """How to read one type of topic. The functions receive the topic's name in normalized form."""
 
     kind: TopicKind
     entries: Callable[[Store, TopicIndexes, str], Iterable[Entry]]
-    """All entries of the topic with that name, in any order. The index of an entry is the last change of anything that it shows."""
+    """Returns all entries of the topic with that name, in any order. The index of an entry is the last change of any record in it."""
     value: Callable[[Store, str, str], Value | None]
-    """The value that the topic with that name has under a key, or None."""
+    """Returns the value that the topic with that name has under a key, or None."""
     names: Callable[[Store], Iterable[str]]
-    """Names of the topics whose last change is recorded, at the time of the call and in a fixed order."""
+    """Returns the names of the topics whose last change is recorded, at the time of the call and in a fixed order."""
     exists: Callable[[Store, str], bool] | None = None
-    """Whether the topic with that name exists. None: such topics always exist."""
+    """Whether the topic with that name exists. None if such topics always exist."""
     index: Callable[[Store, str], int] | None = None
-    """Calculates the last change of the topic with that name. None: it is recorded."""
+    """Calculates the index of the topic's last change. None if that index is recorded in ``TopicIndexes``."""
     is_folded: bool = True
     """Whether names are compared without case."""
 
@@ -71,29 +74,31 @@ def exists(store: Store, topic: Topic) -> bool:
 
 
 def normalized(topic: Topic) -> Topic:
-    """The topic with a folded name, as the store uses it. Keys are not folded."""
+    """Returns the topic with its name in lower case, as the store uses it. The names of keys keep their case."""
     return Topic(topic.kind, fold(topic.name)) if _BY_KIND[topic.kind].is_folded else topic
 
 
 def calculated_index(store: Store, topic: Topic) -> int | None:
-    """The last change of a topic if it is not recorded, else None."""
+    """Returns the index of a topic's last change if it is derived from the state, or None if it is recorded."""
     calculate = _BY_KIND[topic.kind].index
     return None if calculate is None else calculate(store, topic.name)
 
 
 def topic_entry(store: Store, topic: Topic, key: str, index: int) -> Entry:
-    """The present entry of the topic under that key, which changed at ``index``. Its value is None if it was removed."""
+    """Returns the current entry of the topic under that key, which changed at ``index``. Its value is None if it was removed."""
     return Entry(key, index, _BY_KIND[topic.kind].value(store, topic.name, key))
 
 
 def topic_entries(store: Store, indexes: TopicIndexes, topic: Topic) -> list[Entry]:
-    """All entries of the topic, in order of key."""
+    """Returns all entries of the topic, in order of key."""
     return sorted(_BY_KIND[topic.kind].entries(store, indexes, topic.name), key=_KEY)
 
 
 def key_entries(store: Store, topic: Topic, sees: Callable[[bytes], bool] = lambda key: True) -> Iterator[Entry]:
-    """The present entries of a topic of keys, in order. They are read from a capture of the state, one by one. Keys that ``sees`` refuses
-    count as missing."""
+    """Returns the current entries of a topic of keys, in order. They are read lazily from a copy of the state.
+
+    Keys that ``sees`` rejects count as missing.
+    """
     prefix, separator = map(key_bytes, prefix_and_separator(topic))
     records: Iterable[KeyValue]
     if topic.kind is TopicKind.KEY:
@@ -109,7 +114,10 @@ def key_entries(store: Store, topic: Topic, sees: Callable[[bytes], bool] = lamb
 
 
 def changed_key_entries(store: Store, topic: Topic, keys: Iterable[str], index: int, sees: Callable[[bytes], bool]) -> list[Entry]:
-    """The entries of a topic of keys that show these keys, which changed at ``index``. Keys that ``sees`` refuses count as missing."""
+    """Returns the entries of a topic of keys that are affected by these keys, which changed at ``index``.
+
+    Keys that ``sees`` rejects count as missing.
+    """
     changed = [key for key in map(key_bytes, sorted(keys)) if sees(key)]
     if topic.kind is not TopicKind.KEY_NAMES:
         return [Entry(key_text(key), index, store.keys.get(key)) for key in changed]
@@ -125,13 +133,13 @@ def changed_key_entries(store: Store, topic: Topic, keys: Iterable[str], index: 
 
 
 def capture_topics(store: Store) -> Iterator[Topic]:
-    """All topics that exist at the time of the call, in a fixed order. The iterator sorts them in parts, not all at once."""
+    """Returns all topics that exist at the time of the call, in a fixed order. They are sorted lazily, one type at a time."""
     names = [(row.kind, row.names(store)) for row in TOPICS]
     return (Topic(kind, name) for kind, of_kind in names for name in of_kind)
 
 
 def checks_in(store: Store, state: str) -> Iterable[Check]:
-    """Checks in that state; all checks for ``any``, and none for an unknown state."""
+    """Returns the checks in that state: all checks for ``any``, and none for an unknown state."""
     if state == ANY:
         return store.checks
     try:
@@ -192,7 +200,7 @@ def _instance(store: Store, service: str, key: str) -> ServiceInstance | None:
 
 
 def _service_names(store: Store) -> Iterator[str]:
-    """Sorts the names when the first one is requested."""
+    """Returns the lowercase service names as of this call. They are sorted when the first one is requested."""
     names = list(store.name_uses)
 
     def in_order() -> Iterator[str]:
@@ -227,7 +235,7 @@ def _one_on_node(store: Store, node: str, key: str) -> Node | Service | Check | 
 
 
 def at_address(store: Store, indexes: TopicIndexes, address: str) -> Iterator[Entry]:
-    """The entries of an address at the time of the call. Each is built when it is requested."""
+    """Returns the entries of an address as of this call. Each is built lazily."""
     keys = list(store.addresses.of(address))
     found = zip(keys, store.services.all_of(keys), strict=True)
     return (Entry(instance_key(*key), service.modify_index, Service(service.id, service.name)) for key, service in found)

@@ -1,6 +1,7 @@
-"""Reads a large topic in short steps, between which the state may change. Pure.
+"""Reads the entries of a large topic in short steps, so that the event loop can apply log entries between them. Pure.
 
-A walk begins with shallow copies of the tables, so it shows the topic as it was then. It yields None for a step without an entry.
+A *walk* is an iterator over these steps. It starts with shallow copies of the tables, so it shows the topic as it was at that time. It
+yields None for a step that produces no entry.
 """
 
 from __future__ import annotations
@@ -22,17 +23,17 @@ from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
 Steps: TypeAlias = Iterator[Entry | None]
 
 AT_ONCE: Final = 1000
-"""Most entries that are built or sorted in one step. They take about 5 ms."""
+"""The maximum number of entries that are built or sorted in one step. They take about 5 ms."""
 COPIES_PER_JOIN: Final = 20
-"""Joining an instance takes as long as copying and freeing so many items of tables. So a service with few of all instances is joined at
-once, in a step that is no longer than the copy would be."""
+"""Joining an instance with its node and checks costs as much as copying and freeing this many table items. A service with a small share of
+all instances is therefore joined immediately, which takes no longer than the copy would."""
 
 STATES: Final = {status.value: status for status in HealthStatus}
 _KEY: Final = attrgetter("key")
 
 
 def count_entries(store: Store, topic: Topic) -> int:
-    """The number of entries of a topic that can be walked; 0 for any other."""
+    """Returns the number of entries of a topic that can be walked, and 0 for any other topic."""
     match topic.kind:
         case TopicKind.NODES:
             return len(store.nodes)
@@ -58,7 +59,7 @@ def is_large(store: Store, topic: Topic) -> bool:
 
 
 def walk(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
-    """The entries that the topic has at the time of the call, in any order."""
+    """Returns the entries that the topic has at the time of the call, in any order."""
     if not is_large(store, topic):
         return iter(topic_entries(store, indexes, topic))
     match topic.kind:
@@ -80,7 +81,7 @@ def walk(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
 def capture_instances(
     store: Store, service: str, *, with_checks: bool = True, with_node_checks: bool = True
 ) -> tuple[list[Key], Iterator[ServiceInstance]]:
-    """The keys and the instances that the service of that folded name has at the time of the call, in order of key."""
+    """Returns the keys and instances of the service with this lowercase name as of this call, in order of key."""
     keys = store.instance_keys(service)
     is_frozen = len(keys) > max(AT_ONCE, (len(store.services) + 2 * len(store.checks)) // COPIES_PER_JOIN)
     node_of, service_of = store.nodes.finder(is_frozen=is_frozen), store.services.finder(is_frozen=is_frozen)
@@ -96,7 +97,7 @@ def capture_instances(
 
 
 def in_key_order(steps: Iterable[Entry | None]) -> Steps:
-    """The same entries, sorted. The first one comes after all of ``steps`` were taken."""
+    """Yields the same entries sorted by key. Until ``steps`` is exhausted, yields None for each step."""
     runs: list[list[Entry]] = [[]]
     for entry in steps:
         yield None

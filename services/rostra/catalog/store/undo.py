@@ -1,4 +1,4 @@
-"""What the current command has changed so far: the topics that it touched, and how to undo it."""
+"""The undo log of the command that is being applied. It also collects the topics that the command touches."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Touched: TypeAlias = Mapping[Topic, Mapping[str, None]]
 
 
 class Journal:
-    """The notes of all tables of a store. A table notes the reverse of each change before it makes it."""
+    """The journal that all tables of a store share. A table records how to undo each change before it makes the change."""
 
     __slots__ = ("_touched", "_undo")
 
@@ -21,11 +21,11 @@ class Journal:
         self._undo: list[Callable[[], None]] = []
 
     def undo_with(self, step: Callable[[], None]) -> None:
-        """Notes the reverse of a change."""
+        """Records the function that reverses a change."""
         self._undo.append(step)
 
     def touch(self, topic: Topic, key: str) -> None:
-        """Notes that an entry of a topic changes."""
+        """Records that an entry of a topic changes."""
         keys = self._touched.get(topic)
         if keys is None:
             keys = self._touched[topic] = {}

@@ -1,4 +1,8 @@
-"""Counts what virtual nodes hold, for their limits, and collects their changes for the leader's timers."""
+"""An index of virtual nodes, which hold the instances that were registered without an agent.
+
+It counts their instances and checks to enforce limits, and collects their changes for the leader's timers. A check is *active* if a health
+checker (its "runner") must execute it at intervals.
+"""
 
 from __future__ import annotations
 
@@ -13,18 +17,18 @@ from rostra.common.model.check_kinds import CHECK_KINDS, NO_DEFINITION
 from rostra.common.model.virtual_nodes import is_unconfirmed
 
 MAX_ACTIVE_CHECKS: Final = 2000
-"""For one node, because a single runner runs all of them."""
+"""The limit for one node, because a single runner executes all of the node's checks."""
 
 
 class Usage(Struct, gc=False):
-    """What one virtual node holds."""
+    """The number of instances and active checks on one virtual node."""
 
     instances: int = 0
     active_checks: int = 0
 
 
 class VirtualIndex:
-    """Derived from the tables. Only the store changes the counts."""
+    """Counts that are derived from the catalog's tables. Only the store updates them."""
 
     def __init__(self) -> None:
         self.nodes: dict[str, Usage] = {}
@@ -32,11 +36,11 @@ class VirtualIndex:
         self.unchecked: set[Key] = set()
         """The instances without a health check."""
         self.unconfirmed: set[Key] = set()
-        """The instances that a restore holds back."""
+        """The instances that a restore has put into maintenance until they are confirmed."""
         self.full_nodes: set[str] = set()
         """The nodes that have ``MAX_ACTIVE_CHECKS``."""
         self.changed: set[Key] | None = None
-        """Collects changed checks, and nodes under an empty ID, once the leader's timers have put a set here."""
+        """Collects the keys of changed checks and nodes (with an empty ID), once the leader's timers have assigned a set."""
 
     def add_node(self, name: str, instances: int, checks: Sequence[Check]) -> None:
         self.nodes[name] = Usage()
@@ -57,7 +61,10 @@ class VirtualIndex:
             self._note((node, ""))
 
     def classify(self, key: Key, service: Service | None, checks: Sequence[Check]) -> None:
-        """Call it when an instance or one of its checks has changed. None: the instance is gone, or its node is not virtual."""
+        """Updates ``unchecked`` and ``unconfirmed`` after an instance or one of its checks has changed.
+
+        ``service`` is None if the instance was removed, or if its node is not virtual.
+        """
         self.unchecked.discard(key)
         self.unconfirmed.discard(key)
         if service is not None and all(check.check_id == maintenance_check_id(service.id) for check in checks):
@@ -81,6 +88,6 @@ def is_active(check: Check | None) -> bool:
 
 
 def needs_runner(check: Check) -> bool:
-    """False without a definition, and for a TTL: the program that registered such a check writes its status."""
+    """Whether the check has a definition that a runner must execute. A TTL check has none: its application writes the status."""
     definition = check.definition
     return definition is not NO_DEFINITION and any(getattr(definition, kind.field) for kind in CHECK_KINDS if kind.type != "ttl")

@@ -1,4 +1,4 @@
-"""What a caller may see of the catalog. Pure."""
+"""Decides which records and topic entries a caller may see, according to the permissions of its ACL token. Pure."""
 
 from __future__ import annotations
 
@@ -39,13 +39,18 @@ def sees_session(caller: Caller, session: Session, store: Store) -> bool:
 
 
 def node_name_of(record: Check | Session, store: Store) -> str:
-    """Returns the current name of the record's node. The record has the spelling of its request."""
+    """Returns the current name of the record's node. The name in the record may differ in case, because it is stored as the request spelled
+    it."""
     node = store.nodes.get(fold(record.node))
     return record.node if node is None else node.name
 
 
 def service_name_of(check: Check, store: Store) -> str:
-    """Returns the current name of the check's service. A check that was read earlier does not belong to a successor with the same ID."""
+    """Returns the current name of the check's service.
+
+    If the service was created after the check last changed, it is a different service with the same ID, so the name stored in the check is
+    used.
+    """
     service = store.services.get((fold(check.node), fold(check.service_id)))
     return check.service_name if service is None or service.create_index > check.modify_index else service.name
 
@@ -55,24 +60,29 @@ def sees_key(caller: Caller, key: bytes) -> bool:
 
 
 def lists_key(caller: Caller, key: bytes) -> bool:
-    """Whether the caller may learn of a key that it has not named."""
+    """Whether the caller may discover the key by listing a prefix."""
     return caller.allows(Resource.KEY, caller.list_level, rule_name(key))
 
 
 def visible_set(caller: Caller, resources: tuple[Resource, ...]) -> str:
-    """Names what the caller may see of these resources; empty: everything."""
+    """Returns the *visible set*: an identifier for what the caller may see of these resources, or an empty string for everything.
+
+    Callers with the same visible set can share views and responses.
+    """
     name = caller.visible_set(*resources)
     return "" if name == unrestricted().visible_set(*resources) else name
 
 
 def limited(topic: Topic, caller: Caller) -> Topic:
-    """The topic as the caller may see it."""
+    """Returns the topic, tagged with the caller's visible set."""
     return Topic(topic.kind, topic.name, visible_set(caller, _VISIBLE[topic.kind][0]))
 
 
 def rules_below(topic: Topic, caller: Caller) -> Hashable:
-    """Names what the caller may see of a topic of keys, also of keys that do not exist yet. Permissions to other keys make no
-    difference."""
+    """Returns a value that is equal for all callers who may see the same keys of this topic, including keys that do not exist yet.
+
+    Permissions for keys outside the topic do not affect it.
+    """
     name = key_bytes(prefix_and_separator(topic)[0])
     if topic.kind is TopicKind.KEY:
         return sees_key(caller, name)
@@ -83,7 +93,7 @@ def rules_below(topic: Topic, caller: Caller) -> Hashable:
 
 
 def shows(topic: Topic, entry: Entry, caller: Caller, store: Store) -> bool:
-    """Whether the caller may see this entry of a topic. The entry has a value, unless it is a key."""
+    """Whether the caller may see this entry of a topic. The entry must have a value, unless it is a key."""
     return _VISIBLE[topic.kind][1](caller, store, topic.name, entry)
 
 
@@ -143,7 +153,7 @@ _VISIBLE: Final[Mapping[TopicKind, tuple[tuple[Resource, ...], _Shows]]] = {
     TopicKind.CHECKS: (CATALOG, _shows_check),
     TopicKind.KEY: (KEYS, _shows_key),
     TopicKind.KEYS: (KEYS, _shows_key),
-    TopicKind.KEY_NAMES: (KEYS, _shows_nothing),  # a name can stand for many keys: ``key_entries`` asks for each of them
+    TopicKind.KEY_NAMES: (KEYS, _shows_nothing),  # a name can stand for many keys: ``key_entries`` checks each of them
     TopicKind.SESSIONS: (SESSIONS, _shows_session),
     TopicKind.SESSION: (SESSIONS, _shows_session),
     TopicKind.NODE_SESSIONS: (SESSIONS, _shows_session),

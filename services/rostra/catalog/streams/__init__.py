@@ -1,18 +1,18 @@
-"""The long-lived streams of the agents.
+"""The server side of the long-lived Write and Watch streams that agents open to the catalog.
 
-``servicer``        CatalogStreamService: writes, watches and barriers
-``messages``        converts between their messages and domain types
-``writes``          starts the writes that arrive on a stream
-``write_barrier``   holds them until the permissions are up to date
-``pending_streams``       the line in which new Watch streams wait for their Hello
-``watcher``         the state of one Watch stream
-``watch_stream``    what one Watch stream sends, and in which order
-``results``         the results of the writes on one stream
-``backlog``         stops reading a stream whose responses or requests wait
-``reports``         when each Watch stream is told how fresh the server is
-``key_line``        lets barriers and discovery pass thousands of subscriptions of keys
-``questions``       one service or node for a single read, without a subscription
-``topic_lists``     ``ListTopic``: the pages of a large list as messages
-``member_claims``   tells a listener whether its callers are admitted nodes
-``older_watchers``  serves agents that do not notice a log that was put back
+``servicer``         implements CatalogStreamService: writes, watches and read barriers
+``messages``         converts between the protobuf messages and domain types
+``writes``           authorizes and proposes the writes that arrive on a stream
+``write_barrier``    delays those writes until the permissions are up to date
+``pending_streams``  the queue in which new Watch streams wait to be accepted
+``watcher``          the state of one Watch stream
+``watch_stream``     decides what one Watch stream sends, and in which order
+``results``          collects the results of the writes on one stream
+``backlog``          stops reading a stream that has too many waiting requests or responses
+``reports``          schedules the heartbeats that report the server's freshness on each Watch stream
+``key_line``         queues bulk subscriptions to keys, so that barriers and service discovery can overtake them
+``questions``        reads one service or node without a subscription
+``topic_lists``      implements ``ListTopic``, which streams a large list in pages
+``member_claims``    checks for a listener whether its callers are admitted nodes
+``older_watchers``   handles agents of version 0.2, which cannot detect that the log was rolled back
 """

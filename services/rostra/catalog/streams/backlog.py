@@ -1,4 +1,4 @@
-"""The memory that the caller of one stream holds at this server (docs/design/views.md#limits-in-bytes)."""
+"""Backpressure for one stream: limits the memory that its client can occupy on this server (docs/design/views.md#limits-in-bytes)."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ import asyncio
 from typing import Any, Final
 
 MAX_BYTES: Final = 8 * 1024 * 1024
-"""A stream with a larger backlog is not read. Flow control then stops the caller."""
+"""The server stops reading a stream whose backlog reaches this size. gRPC flow control then stops the client."""
 RESPONSE_BYTES: Final = 1024
-"""What a response takes that waits to be sent, without the texts in it."""
+"""The estimated memory of a response that waits to be sent, excluding its strings."""
 TASK_BYTES: Final = 4096
-"""What a task takes, without its request."""
+"""The estimated memory of a task, excluding its request."""
 
 
 class Backlog:
-    """Counts the responses that the sender has not taken yet, and the requests that wait in a task."""
+    """Counts the bytes of the responses that have not been sent yet, and of the requests that are still waiting."""
 
     def __init__(self) -> None:
         self.size = 0
@@ -32,18 +32,18 @@ class Backlog:
             await self._shrunk.wait()
 
     def add_response(self, size: int) -> None:
-        """Counts a response with texts of this size, until ``sent`` is called."""
+        """Counts a response whose strings have this size, until ``sent`` is called."""
         self._unsent += RESPONSE_BYTES + size
         self.size += RESPONSE_BYTES + size
 
     def sent(self) -> None:
-        """Called when the sender takes the responses."""
+        """Releases all counted responses. Called when the stream's sender has taken them."""
         if self._unsent:
             self._free(self._unsent)
             self._unsent = 0
 
     def add_task(self, task: asyncio.Task[Any], size: int) -> None:
-        """Counts a task with a request of this size, until it ends."""
+        """Counts a task with a request of this size, until the task is done."""
         self.add_request(size)
         task.add_done_callback(lambda _: self.remove_request(size))
 

@@ -1,7 +1,7 @@
-"""Subscriptions of keys and sessions that arrive in batches wait here (docs/design/views.md#fairness-between-topics).
+"""Queues the subscriptions to keys and sessions that arrive in batches (docs/design/views.md#fairness-between-topics).
 
-Thousands arrive at once when agents move to this server. The lines of all streams take turns, and share one slice in each turn of the event
-loop. So barriers and discovery pass them, on their own stream and on all others.
+Thousands arrive together when agents fail over to this server. The queues of all streams are served in rotation, and share one time slice
+in each iteration of the event loop. Read barriers and service discovery therefore overtake them, on the same stream and on all others.
 """
 
 from __future__ import annotations
@@ -13,18 +13,18 @@ from typing import Final
 from rostra.common.loop.time_slices import TimeSlice, TurnLimit
 
 MAX_WAITING: Final = 512
-"""A stream with a longer line is not read. A hub has fewer in flight."""
+"""The server stops reading a stream whose queue is full. An agent keeps fewer subscriptions than this in flight."""
 
 
 class KeyLine:
-    """The line of one stream. All lines share ``turns``, in which each slice is a step."""
+    """The queue of one stream. All queues share ``turns``, which limits the number of time slices in each iteration of the event loop."""
 
     def __init__(self, turns: TurnLimit) -> None:
         self._turns = turns
         self._waiting: asyncio.Queue[Callable[[], None]] = asyncio.Queue(MAX_WAITING)
 
     async def add(self, subscribe: Callable[[], None]) -> None:
-        """Calls ``subscribe`` now or later, also if the stream has ended by then. Waits while the line is full."""
+        """Calls ``subscribe`` now or later, even if the stream has closed by then. Waits while the queue is full."""
         await self._waiting.put(subscribe)
         self._turns.run(self._run_slice)
 

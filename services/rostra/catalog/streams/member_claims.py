@@ -1,4 +1,8 @@
-"""Tells a listener whether the keys of its callers are those of admitted nodes (docs/design/doors.md#members)."""
+"""Implements ``CheckMembers``, with which a TLS listener verifies that its clients are admitted nodes (docs/design/doors.md#members).
+
+A *claim* is what a client's certificate states: that a public key belongs to a node, a server or a linked cluster. It is checked against
+the member records in the catalog's token table.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,11 @@ from rostra.v1.catalog_stream_pb2 import CheckMembersResponse, MemberClaim
 
 
 async def check_members(parts: CatalogParts, claims: Sequence[MemberClaim], timeout_s: float) -> CheckMembersResponse:
-    """A true claim needs no leader. Before a refusal, the catalog tries to catch up for ``timeout_s``."""
+    """Returns which claims are refused, and whether that result is certain.
+
+    Accepting a claim needs no leader. Before it refuses one, the catalog tries for ``timeout_s`` to catch up with the leader, because the
+    node may have just been admitted.
+    """
     if len(claims) > MAX_CLAIMS:
         raise BadRequest(f"claims: at most {MAX_CLAIMS}", field="claims")
     is_certain = False
@@ -31,7 +39,7 @@ async def check_members(parts: CatalogParts, claims: Sequence[MemberClaim], time
 
 
 def unsupported(access: AccessTables, claims: Sequence[MemberClaim]) -> list[int]:
-    """The places of the claims that no record supports."""
+    """Returns the positions of the claims that no member record supports."""
 
     @cache
     def keys(as_server: bool) -> set[bytes]:
@@ -40,7 +48,7 @@ def unsupported(access: AccessTables, claims: Sequence[MemberClaim]) -> list[int
 
     @cache
     def lacks_a_key() -> bool:
-        """Whether a node has not reported since the upgrade from 0.3."""
+        """Whether some node has not reported its key since the upgrade from version 0.3."""
         records = map(access.member, access.tokens.members)
         return any(
             each is not None and (each.membership is None or not (each.membership.key or each.membership.is_server)) for each in records

@@ -1,4 +1,4 @@
-"""Converts between the messages of the streams and domain types."""
+"""Converts between the protobuf messages of the Write and Watch streams and domain types. Also batches and fragments responses."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from rostra.v1 import catalog_stream_pb2
 from rostra.views.reads.topic_resolver import MAX_NAME
 
 MAX_WHOLE_BYTES: Final = 2 * 1024 * 1024
-"""Most bytes of entries in one message, which has at most 4 MiB. A delta has fewer (``driver.publisher``)."""
+"""The maximum size of the entries in one message; gRPC limits a message to 4 MiB. Deltas are always smaller (``topics.publisher``)."""
 FRAGMENT_BYTES: Final = 512 * 1024
 
 M = TypeVar("M", catalog_stream_pb2.Write, catalog_stream_pb2.Subscribe)
@@ -33,7 +33,7 @@ _CONSISTENCIES: Final = {0: Consistency.DEFAULT, **{each.value: each for each in
 
 
 async def first_message(requests: Any) -> Any:
-    """The first message of a stream. Raises ``BadRequest`` if it is no Hello."""
+    """Returns the first message of a stream. Raises ``BadRequest`` if it is not a Hello."""
     try:
         first = await anext(requests)
     except StopAsyncIteration:
@@ -46,7 +46,7 @@ async def first_message(requests: Any) -> Any:
 async def one_by_one(
     messages: AsyncIterator[catalog_stream_pb2.WatchRequest],
 ) -> AsyncIterator[tuple[catalog_stream_pb2.WatchRequest, bool]]:
-    """The requests of a Watch stream, each with whether it came in a batch."""
+    """Yields each request of a Watch stream, and whether it arrived in a batch."""
     async for message in messages:
         if not message.HasField("batch"):
             yield message, False
@@ -59,8 +59,9 @@ async def one_by_one(
 
 
 def in_batches(messages: Iterable[catalog_stream_pb2.WatchResponse]) -> Iterator[catalog_stream_pb2.WatchResponse]:
+    """Combines small responses into batch messages. Fragments are always sent individually."""
     for group in in_groups(messages):
-        if len(group) == 1 or group[0].HasField("fragment"):  # only the last fragment is small, and it begins its group
+        if len(group) == 1 or group[0].HasField("fragment"):  # only the last fragment is small, and it starts its group
             yield from group
         else:
             message = catalog_stream_pb2.WatchResponse()
@@ -69,14 +70,14 @@ def in_batches(messages: Iterable[catalog_stream_pb2.WatchResponse]) -> Iterator
 
 
 def apart(message: M) -> M:
-    """A copy of a part of a batch. The part itself would keep the whole batch in memory."""
+    """Returns a copy of a message from a batch. A reference to the original would keep the whole batch in memory."""
     copy = type(message)()
     copy.CopyFrom(message)
     return copy
 
 
 def command_of(write: catalog_stream_pb2.Write) -> tuple[Command, bytes]:
-    """The command and the request ID of a write."""
+    """Returns the command and the request ID of a write."""
     return command_from_proto(write.command), write.header.request_id or write.command.request_id
 
 
@@ -96,11 +97,12 @@ def check_datacenter(named: str, own: str) -> None:
 
 
 def topic_of(message: catalog_stream_pb2.Topic) -> Topic:
+    """Returns the topic that a message names. Raises ``BadRequest`` if its name is missing, unexpected or too long."""
     topic = topic_from_proto(message)
     named = topic.kind not in (TopicKind.NODES, TopicKind.SERVICES, TopicKind.SESSIONS, TopicKind.QUERIES)
     if named != bool(message.name) and topic.kind not in (TopicKind.KEYS, TopicKind.KEY_NAMES, TopicKind.ACCESS):
         raise BadRequest("topic.name is required" if named else "topic.name must be empty for a list", field="topic.name")
-    if len(topic.name) > 2 * MAX_NAME and topic.kind not in KEY_KINDS:  # a hub sends lower case, which can double the length
+    if len(topic.name) > 2 * MAX_NAME and topic.kind not in KEY_KINDS:  # agents send lower case, which can double the length
         raise BadRequest(f"topic.name is too long (limit: {2 * MAX_NAME} characters)", field="topic.name")
     return topic
 
@@ -111,8 +113,13 @@ def responses_for(
     stamp_of: Callable[[int], int],
     complete_contact: Callable[[catalog_stream_pb2.WatchResponse], None],
 ) -> Iterable[catalog_stream_pb2.WatchResponse]:
-    """The message to send, split into fragments if it is too large. A single entry can be too large: a service has any number of checks,
-    and a summary has the tags of any number of instances."""
+    """Returns the protobuf message for ``send``, or its fragments if it is too large.
+
+    Even a single entry can be too large: a service can have any number of checks, and a summary has the tags of any number of instances.
+
+    ``position`` is the log position to attach, if any. ``stamp_of`` returns the stamp (time plus term) of the log entry at an index.
+    ``complete_contact`` adds further fields to a ``Contact``, the heartbeat that reports the server's freshness.
+    """
     response = _response(send, stamp_of)
     if place is not None:
         response.place.index, response.place.stamp = place.index, place.stamp

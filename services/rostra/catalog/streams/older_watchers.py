@@ -1,8 +1,9 @@
-"""Makes agents of version 0.2 drop their views after the log was put back.
+"""Forces agents of version 0.2 to drop their views after the log was rolled back to an older copy.
 
-Such an agent names no place when it opens a Watch stream (``rostra.common.model.history``), and replaces its views only if the cluster ID
-differs. But it names the index of each view that it resumes. If that is after the topic's last change in a state as fresh as the leader's,
-the view is of another log. The agent's stream is then ended, and its next streams to this server get a cluster ID with a suffix.
+Such an agent sends no log position when it opens a Watch stream (``rostra.common.model.history``), and replaces its views only if the
+cluster ID differs. However, it does send the index of each view that it resumes. If that index is later than the topic's last change on a
+server that has caught up with the leader, the view comes from a different log. The server then closes the stream, and gives the agent's
+later streams a cluster ID with a suffix.
 """
 
 from __future__ import annotations
@@ -21,14 +22,14 @@ from rostra.v1 import common_pb2
 log = logging.getLogger("rostra.catalog")
 
 HUB_ROLES: Final = ("gateway", "dns", "local")
-"""The roles in the Hello of an agent. Other programs always get the true cluster ID."""
+"""The roles in the Hello of an agent. Other clients always get the real cluster ID."""
 MAX_AGENTS: Final = 16_384
-"""Most agents that have a suffix. The oldest loses it first, which costs it one more snapshot of each topic."""
+"""The maximum number of agents with a suffix. The oldest loses its suffix first, which costs it one more snapshot of each topic."""
 ASK_AGAIN_S: Final = 0.25
 
 
 class OlderWatchers:
-    """The older agents whose views were of another log."""
+    """Detects and remembers the older agents whose views came from a different log."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._driver = parts.driver
@@ -36,16 +37,16 @@ class OlderWatchers:
         self._suffixes: dict[int, str] = {}
 
     def cluster_id(self, hello: common_pb2.Hello) -> str:
-        """The cluster ID for the sender of this Hello."""
+        """Returns the cluster ID to report to the sender of this Hello."""
         return self._driver.cluster_id + self._suffixes.get(_agent(hello), "")
 
     def doubts(self, hello: common_pb2.Hello, topic: Topic, index: int) -> bool:
-        """Whether an agent's view has a change that this state does not have, or not yet."""
+        """Whether an agent's view has a later index than this server's topic. Either the log was rolled back, or this server lags."""
         recorded = ACCESS_TOPIC if topic.kind is TopicKind.ACCESS else normalized(topic)
         return hello.role in HUB_ROLES and index > self._driver.state.topics.of(recorded)
 
     async def is_misled(self, hello: common_pb2.Hello, topic: Topic, index: int) -> bool:
-        """Waits for a leader, and returns whether the view is of another log. The agent then gets a new suffix."""
+        """Catches up with the leader, and returns whether the view comes from a different log. If so, assigns the agent a new suffix."""
         while self.doubts(hello, topic, index):
             try:
                 await self._reads.wait_until_fresh(Consistency.DEFAULT)
@@ -64,5 +65,5 @@ class OlderWatchers:
 
 
 def _agent(hello: common_pb2.Hello) -> int:
-    """A hash, because the peer chooses the length of the names."""
+    """Returns a key that identifies the agent. It is a hash, because the client controls the length of the names."""
     return hash((hello.node.datacenter, hello.node.name, hello.role))

@@ -1,7 +1,8 @@
-"""The line in which new Watch streams wait for their Hello (docs/design/failover.md).
+"""The queue in which new Watch streams wait until the server accepts them with its Hello (docs/design/failover.md).
 
-When a server is lost, all its agents come to the others. Each costs a few milliseconds on the event loop that also runs Raft. So they enter
-one by one, whenever the loop has time. A busy server says Hello late, and so loses the agents that have a choice.
+When a server fails, all its agents connect to the other servers. Each new stream costs a few milliseconds on the event loop that also runs
+Raft, so streams are accepted one at a time, whenever the loop is idle. A busy server sends its Hello late, and agents that have an
+alternative then choose another server.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ from typing import Final
 from rostra.errors import Busy
 
 MAX_WAITING: Final = 8192
-"""Each takes about 100 KB. A further one is refused, and tries another server."""
+"""The maximum number of waiting streams. Each takes about 100 KB. A further agent is refused, and tries another server."""
 STEP_S: Final = 0.002
-"""The pause after each pending stream. The loop has time if it ends such a pause less than ``STEP_S`` late."""
+"""The pause after each accepted stream. The loop counts as idle if it wakes from such a pause less than ``STEP_S`` late."""
 LONGEST_GAP_S: Final = 0.05
-"""After this time the next one enters even if the loop has no time."""
+"""After this time, the next stream is accepted even if the loop is busy."""
 
 
 async def _lateness(seconds: float) -> float:
@@ -29,7 +30,7 @@ async def _lateness(seconds: float) -> float:
 
 
 class PendingStreams:
-    """``pause`` waits for some seconds, and returns by how many it was late."""
+    """Paces the acceptance of new streams. ``pause`` sleeps for the given seconds, and returns how late it woke up."""
 
     def __init__(self, pause: Callable[[float], Awaitable[float]] = _lateness) -> None:
         self._pause = pause
@@ -40,7 +41,8 @@ class PendingStreams:
         return len(self._line)
 
     async def enter(self) -> None:
-        """Returns when it is the caller's turn; at once if nobody has just entered. Raises ``Busy`` if the line is full."""
+        """Waits until the stream may be accepted. Returns immediately if no other stream was just accepted. Raises ``Busy`` if the queue is
+        full."""
         if self._usher is None:
             self._usher = asyncio.create_task(self._let_in(), name="catalog: newcomers")
             return

@@ -1,4 +1,8 @@
-"""Answers about one service or node, straight from the state: they need no publisher."""
+"""Serves one-shot reads: reads of one service or node directly from the catalog's state, without a subscription or a publisher.
+
+The client is a hub, which manages the cached views of one process. A hub may cache the response under a number of its choice, the *mark*.
+The server then notifies it once, when the topic next changes (``topics.kept_responses``).
+"""
 
 from __future__ import annotations
 
@@ -21,11 +25,11 @@ from rostra.views.view import name_bytes
 
 
 class SendPacked(SendPart, frozen=True):
-    """The response about a service, with its entries as ``pack`` returns them."""
+    """A response about a service whose entries are in rostra's compact encoding (``pack``) instead of protobuf."""
 
 
 class Questions:
-    """Answers the questions of Watch streams, and implements ``NearTopics`` for the hub of this process."""
+    """Serves the one-shot reads that arrive on Watch streams, and implements ``NearTopics`` for the hub of this process."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._driver = parts.driver
@@ -41,10 +45,16 @@ class Questions:
         return self._driver.state.place
 
     def version(self, topic: Topic) -> tuple[int, int]:
+        """Returns the indexes of the last change of the topic and of the last change of access control."""
         topics = self._driver.state.topics
         return topics.of(Topic(topic.kind, topic.name)), topics.of(ACCESS_TOPIC)
 
     def read(self, topic: Topic, secret: str, seen: Place) -> SnapshotPart | None:
+        """Returns what the token may see of a topic, for the hub of this process.
+
+        Returns None if the hub must use its stream: the token is not known here, reads are refused, the log position ``seen`` is not in
+        this log, or the topic is large.
+        """
         caller = self._access.caller_now(secret or ANONYMOUS_SECRET)
         if caller is None or self._access.refusal or self._driver.state.relation(seen) is not Relation.SAME:
             return None
@@ -53,7 +63,7 @@ class Questions:
     def answer(
         self, request: catalog_stream_pb2.Subscribe, topic: Topic, caller: Caller, *, resumes: bool, may_pack: bool, is_fresh: bool
     ) -> SendPart | SendResumed | None:
-        """Returns the response to ``Subscribe.once``; None if the topic has to be subscribed."""
+        """Returns the response to ``Subscribe.once``, or None if the topic needs a regular subscription."""
         if topic.kind not in NAMED:
             return None
         topic = normalized(topic)
@@ -76,7 +86,11 @@ class Questions:
         return SendPart(request.subscription, part, content.visible_set, once=True, fresh=is_fresh)
 
     def remember(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
-        """Remembers a response that was just given. A name that does not exist takes no room, because an empty response never serves."""
+        """Registers a response that the hub caches, so that the hub is notified when the topic changes.
+
+        A name that does not exist is not registered, because the hub never serves an empty response from its cache. A very long name is
+        reported as forgotten immediately.
+        """
         topic = normalized(topic)
         if name_bytes(topic):
             keeper.tell(KeptNotice(mark))
@@ -84,7 +98,10 @@ class Questions:
             self._driver.publications.kept.add(keeper, mark, topic, index)
 
     def confirm(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
-        """Answers ``Keep``. It needs no token, because each question tells the index of a name too."""
+        """Handles ``Keep``: reports whether a cached response is still current, and if so registers it.
+
+        This needs no token, because any one-shot read reveals the index of a name too.
+        """
         if topic.kind not in NAMED or name_bytes(topic):
             keeper.tell(KeptNotice(mark))
         elif (changed_index := self._driver.state.topics.of(normalized(topic))) > index:
@@ -97,7 +114,7 @@ class Questions:
         return limited(topic, caller).visible_set if self._access.is_on else ""
 
     def _content(self, topic: Topic, caller: Caller) -> SnapshotPart | None:
-        """What the caller may see of a topic; None if the topic is large."""
+        """Returns the entries of a topic that the caller may see, or None if the topic is large."""
         if (found := self._small.entries(topic, caller)) is None:
             return None
         return SnapshotPart(0, found.index, found.entries, visible_set=self._visible_set(topic, caller), hides=found.hides, once=True)

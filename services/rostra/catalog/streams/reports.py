@@ -1,6 +1,7 @@
-"""Decides when each Watch stream gets a report of this server's freshness (docs/design/failover.md#idle-agents).
+"""Schedules the *reports* on Watch streams: heartbeats (``Contact``) that say how fresh this server is. Pure.
 
-A stream gets one every second. If its watcher is idle, it gets them more rarely, and each one then says when the next is due. Pure.
+A stream gets one every second. An idle client gets them less often, and each report then says when the next one is due
+(docs/design/failover.md#idle-agents).
 """
 
 from __future__ import annotations
@@ -16,37 +17,40 @@ from rostra.common.model.history import MAX_STAMPS
 from rostra.common.role_clients.messages import IDLE_REPORT_S, REPORT_S
 
 IDLE_RATE: Final = 50
-"""Reports a second that the idle streams share, as far as their watchers accept that. They cost about 1 % of a core."""
+"""The total rate of reports to all idle streams, as far as their clients accept the resulting interval. It costs about 1 % of a core."""
 MOST_ENTRIES: Final = MAX_STAMPS // 4
-"""After this many log entries a report is due in any case. It renews the watcher's place, which the server must not have forgotten."""
+"""A report is always due after this many log entries. It advances the client's log position, which must stay recent enough for the server
+to recognize."""
 
 
 class Listener(Struct, eq=False):
-    """One stream. ``longest_ms`` is the interval that its watcher accepts, and ``interval_ms`` the one that it was told; 0: a second."""
+    """The report schedule of one Watch stream."""
 
     tell: Callable[[Contact], None]
     longest_ms: int = 0
+    """The longest interval that the client accepts. 0 means that it is not idle, and needs a report every second."""
     interval_ms: int = 0
+    """The interval that was announced to the client. 0 means one second."""
     due_at: float = 0.0
     due_index: int = 0
     is_worried: bool = False
-    """Whether its last report showed a fault. It hears soon when that is over, or it would leave."""
+    """Whether the last report showed a fault. The recovery is then reported promptly, because the client would otherwise change servers."""
 
     def report(self, contact: Contact) -> None:
-        """Sends a report. If it is not due, the next one still comes at its time."""
+        """Sends a report now. This does not postpone the next scheduled report."""
         self.is_worried = not contact.is_sound
         self.tell(replace(contact, next_within_ms=self.interval_ms) if self.interval_ms else contact)
 
 
 class Reports:
-    """The streams of one server. ``idle`` is the number of those whose watchers are idle, as of the last ``report_due``."""
+    """Schedules the reports of all streams of one server. ``idle`` is the number of idle clients as of the last ``report_due``."""
 
     def __init__(self) -> None:
         self.idle = 0
         self._listeners: dict[Listener, None] = {}
 
     def add(self, listener: Listener, contact: Contact) -> None:
-        """Sends the first report at once."""
+        """Adds a stream, and sends its first report immediately."""
         self._listeners[listener] = None
         listener.report(contact)
 
@@ -54,19 +58,19 @@ class Reports:
         self._listeners.pop(listener, None)
 
     def pace(self, listener: Listener, longest_ms: int, contact: Callable[[], Contact]) -> None:
-        """Takes the watcher's wish. If that is shorter than its interval, it gets a report at once."""
+        """Sets the longest interval that the client accepts. If it is shorter than the current interval, sends a report immediately."""
         listener.longest_ms = longest_ms
         if longest_ms < listener.interval_ms:
             listener.interval_ms, listener.due_at = 0, 0.0
             listener.report(contact())
 
     def report_all(self, contact: Contact) -> None:
-        """For news that cannot wait, such as another leader."""
+        """Sends a report on every stream immediately, for urgent news such as a new leader."""
         for listener in self._listeners:
             listener.report(contact)
 
     def report_due(self, contact: Contact, now: float) -> None:
-        """Call it every ``REPORT_S``."""
+        """Sends the reports that are due. Must be called every ``REPORT_S``."""
         self.idle = sum(1 for listener in self._listeners if listener.longest_ms)
         shared_ms = max(round(1000 * IDLE_REPORT_S), 1000 * self.idle // IDLE_RATE)
         for listener in self._listeners:

@@ -18,7 +18,7 @@ from rostra.common.rpc.status import detail_from_error
 from rostra.v1 import catalog_stream_pb2
 
 MAX_WRITES: Final = 4096
-"""Most pending writes of one stream. Further ones are not read from the stream until others complete; flow control then stops the
+"""The maximum number of pending writes on one stream. At the limit, the stream is not read until some complete, and flow control stops the
 client."""
 
 
@@ -32,7 +32,7 @@ class StreamWrite:
         self._sequence = sequence
         self.waiter: Waiter | None = None
         self.on_end: Callable[[], None] | None = None
-        """Frees its place in the write queue."""
+        """Frees this write's slot in the write queue, if it has one."""
 
     def release(self) -> None:
         """Calls ``on_end``, at most once."""
@@ -41,7 +41,7 @@ class StreamWrite:
             on_end()
 
     def waits_in(self, task: asyncio.Task[Any], write: catalog_stream_pb2.Write) -> None:
-        """Counts a write that waits in a task, where the limits of the command writer do not apply."""
+        """Counts a write that waits in a task toward the stream's backlog, because the limits of the command writer do not cover it."""
         self._results.backlog.add_task(task, write.ByteSize())
 
     def end(self, outcome: CommandOutcome) -> None:
@@ -54,14 +54,15 @@ class StreamWrite:
 
 
 class StreamResults:
-    """The pending writes and results of one stream. Calls ``leave`` for every write that is still pending when the stream ends."""
+    """The pending writes and results of one stream. Calls ``leave`` for every write that is still pending when the stream closes."""
 
     def __init__(self, leave: Callable[[Waiter], None]) -> None:
         self._leave = leave
         self.backlog = Backlog()
         self.queued = 0
-        """Writes that wait in the write queue, or have just left it. Later ones must not overtake them."""
+        """The number of writes that wait in the write queue, or have just left it. Later writes must not overtake them."""
         self.order = asyncio.Lock()
+        """Held while a queued write is being started, so that queued writes keep their order."""
         self._under_way: dict[StreamWrite, None] = {}
         self._results: list[catalog_stream_pb2.WriteResult] = []
         self._changed = asyncio.Event()
@@ -89,7 +90,7 @@ class StreamResults:
 
     def end(self, write: StreamWrite, result: catalog_stream_pb2.WriteResult, text_bytes: int) -> None:
         """Removes a pending write, and queues its result. ``text_bytes`` is the size of its error."""
-        self._under_way.pop(write, None)  # a cancelled task may end its write after ``leave``
+        self._under_way.pop(write, None)  # a cancelled task may complete its write after ``leave``
         write.release()
         self._results.append(result)
         self.backlog.add_response(text_bytes)
@@ -97,12 +98,12 @@ class StreamResults:
         self._has_room.set()
 
     def no_more(self) -> None:
-        """Tells that the client has sent its last write."""
+        """Records that the client has sent its last write."""
         self._no_more = True
         self._changed.set()
 
     async def take(self) -> list[catalog_stream_pb2.WriteResult] | None:
-        """Waits for results and returns all since the last call. Returns None after the last write is answered."""
+        """Waits for results, and returns all since the last call. Returns None after the result of the last write has been returned."""
         while not self._results:
             if self._no_more and not self._under_way:
                 return None
@@ -115,7 +116,7 @@ class StreamResults:
         return results
 
     def leave(self) -> None:
-        """Gives up all pending writes after the end of the stream."""
+        """Abandons all pending writes after the stream has closed."""
         for write in self._under_way:
             write.release()
             if write.waiter is not None:

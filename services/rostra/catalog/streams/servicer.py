@@ -1,5 +1,14 @@
-"""CatalogStreamService: writes and watches over long-lived streams. Opens and runs them, and takes the requests of watchers.
-``watch_stream`` decides what a Watch stream sends, and in which order. ``read_rounds`` decides when a barrier is reached."""
+"""Implements CatalogStreamService: the long-lived Write and Watch streams from agents to this server.
+
+This module opens and runs the streams, and dispatches the requests that a *watcher* (the client of a Watch stream) can send:
+
+- A subscription to a topic, such as one service. The server sends a snapshot and then deltas, from which the watcher maintains a view.
+- A one-shot read of a service or node, which creates no subscription.
+- A *barrier*, which the server confirms once it has sent every change that was acknowledged before the request.
+
+The server also sends regular heartbeats (``Contact``, or "reports") that say how fresh it is. ``watch_stream`` decides what a Watch stream
+sends, and in which order. ``read_rounds`` decides when a barrier is reached.
+"""
 
 from __future__ import annotations
 
@@ -57,22 +66,27 @@ from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, 
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
 MAX_BARRIERS: Final = 64
-"""Most pending barriers of one stream. A further one is answered with ``Busy``."""
+"""The maximum number of pending barriers on one stream. A further one fails with ``Busy``."""
 MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
-"""Most bytes of responses to questions that wait on one stream. Further questions become subscriptions, which wait without a copy."""
+"""The maximum size of the unsent responses to one-shot reads on one stream. Further reads become subscriptions, which need no copy while
+they wait."""
 MAX_WAITING_BYTES: Final = 2 * 1024 * 1024
-"""Most memory of the questions of one stream that wait for a fresh state. Further ones get a stale response."""
+"""The maximum memory of the one-shot reads on one stream that wait for a fresh state. Further reads get a stale response."""
 WAKES_IN_A_TURN: Final = 16
-"""Streams whose senders are woken in one turn. One change may concern thousands, and Raft shares the loop and gRPC's queue with them."""
+"""The maximum number of stream senders that are woken in one iteration of the event loop. One change may affect thousands of streams, and
+Raft shares the loop and gRPC's queue with them."""
 CONFIRM_S: Final = 0.8
-"""How long the opening of a stream waits for the leader. The client waits a second for the Hello."""
+"""How long a new stream waits for confirmation by the leader. The client waits one second for the Hello."""
 
 _KEY_KINDS: Final = frozenset(kind.value for kind in KEYS_AND_SESSIONS)
 
 
 class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):
-    """Serves CatalogStreamService. The role calls ``tell_contact``, ``tell_due``, ``tell_waiting``, ``tell_datacenters`` and
-    ``end_watches``."""
+    """Serves CatalogStreamService.
+
+    The catalog role calls ``tell_contact``, ``tell_due``, ``tell_waiting``, ``tell_datacenters`` and ``end_watches``. ``link_hindrance``
+    returns why clients should use another server because this catalog cannot reach consensus, or an empty string.
+    """
 
     def __init__(self, parts: CatalogParts, link_hindrance: Callable[[Contact], str] = lambda contact: "") -> None:
         self._link_hindrance = link_hindrance
@@ -98,7 +112,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self.heartbeats = Heartbeats(parts)
         self.reports = Reports()
         self.has_waiting = asyncio.Event()
-        """Set while ``tell_waiting`` may have something to do."""
+        """Set while some stream may have a pending barrier, so that ``tell_waiting`` must be called."""
         self.pending_streams = PendingStreams()
 
     @property
@@ -106,15 +120,15 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         return len(self._watches)
 
     def tell_contact(self) -> None:
-        """Sends on every Watch stream how fresh this server is."""
+        """Sends a heartbeat with this server's freshness on every Watch stream."""
         self.reports.report_all(self._contact())
 
     def tell_due(self) -> None:
-        """``tell_contact`` for the streams whose regular report is due."""
+        """Sends a heartbeat on the streams whose regular one is due."""
         self.reports.report_due(self._contact(), asyncio.get_running_loop().time())
 
     def tell_waiting(self) -> None:
-        """``tell_contact`` for streams with a pending barrier only. So their clients know that this server is alive."""
+        """Sends a heartbeat on the streams with a pending barrier, so that their clients know that this server is alive."""
         self.has_waiting.clear()
         for watch in self._watches:
             if watch.barriers:
@@ -123,7 +137,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 self._wakes.hurry(watch.changed.set)
 
     def tell_datacenters(self, datacenters: Sequence[Datacenter]) -> None:
-        """Sends a new list of datacenters on the Watch streams that have asked for it."""
+        """Sends a new list of datacenters on the Watch streams that have requested it."""
         self._datacenter_list = catalog_stream_pb2.DatacenterList(
             known=[
                 catalog_pb2.Datacenter(name=each.name, servers=each.servers, link_id=each.link_id, link_state=each.link_state)
@@ -136,7 +150,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 watch.listener.report(contact)
 
     def end_watches(self, error: RostraError) -> None:
-        """Ends every Watch stream."""
+        """Closes every Watch stream with this error."""
         for watch in self._watches:
             watch.end(error)
 
@@ -174,7 +188,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if opening.may_wait:
             await self.pending_streams.enter()
         if refusal := self._access.refusal:
-            if opening.hello.access:  # an older watcher would take the Hello for a welcome
+            if opening.hello.access:  # an older watcher would mistake the Hello for acceptance
                 yield catalog_stream_pb2.WatchResponse(hello=self._hello())
             raise NotServed(refusal)
         if not self._driver.is_caught_up(self._leadership.commit_index):
@@ -186,7 +200,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         welcome.marks_merged_deltas = True
         self._add_datacenters(watch, welcome)
         yield welcome
-        if self._access.refusal:  # closed meanwhile
+        if self._access.refusal:  # access was refused in the meantime
             raise NotServed(self._access.refusal)
         self._watches.add(watch)
         if opening.watch_id:
@@ -199,7 +213,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 stream_tasks.start(self._take_watch_requests(request_iterator, watch, stream_tasks), "catalog: watch stream")
                 while not watch.done:
                     watch.changed.clear()
-                    time_slice = TimeSlice()  # a long snapshot would fill the whole queue to a client in this process without a break
+                    # otherwise a long snapshot to an in-process client would fill its whole queue without yielding to the loop
+                    time_slice = TimeSlice()
                     while sends := watch.turn():
                         while watch.session.encoded:
                             self._driver.publications.count(watch.session.encoded.pop())
@@ -246,7 +261,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         return self.lists.ListTopic(request, context)
 
     def _tell_progress(self, opening: catalog_stream_pb2.WriteRequest, message: catalog_stream_pb2.WriteResults) -> None:
-        """Tells the writer when its views show these writes: with the results if its Watch stream is quiet, otherwise on that stream."""
+        """Lets the client know when its views include these writes.
+
+        If its Watch stream has nothing left to send, the progress is attached to the results. Otherwise it is sent on the Watch stream.
+        """
         watch, index = self._watches_by_id.get(opening.watch_id), 0
         if watch is None:
             return
@@ -260,7 +278,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._wakes.hurry(watch.changed.set)
 
     async def _welcome(self, opening: catalog_stream_pb2.WatchRequest, watch: Watcher) -> catalog_stream_pb2.WatchResponse:
-        """The Hello, with what the watcher's place is to the log. If the two differ, only the leader can say which one is outdated."""
+        """Returns the server's Hello, with the relation of the watcher's last log position to this server's log.
+
+        If the two conflict, waits for the leader first, because only the leader can determine which of them is outdated.
+        """
         if not opening.HasField("place"):
             watch.cluster_id = self._older.cluster_id(opening.hello)
             return catalog_stream_pb2.WatchResponse(hello=self._hello(watch.cluster_id))
@@ -273,15 +294,18 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         return catalog_stream_pb2.WatchResponse(hello=self._hello(), relation=catalog_stream_pb2.PlaceRelation.ValueType(relation.value))
 
     def _add_datacenters(self, watch: Watcher, response: catalog_stream_pb2.WatchResponse) -> None:
-        """Adds the list of datacenters, if the watcher wants it and lacks the present one."""
+        """Adds the list of datacenters, if the watcher wants it and lacks the current one."""
         if watch.wants_datacenters and watch.datacenters is not self._datacenter_list:
             watch.datacenters = self._datacenter_list
             response.datacenters.SetInParent()
             response.datacenters.MergeFrom(self._datacenter_list)
 
     def _advance(self, watch: Watcher) -> Place | None:
-        """Returns the place for the messages of this turn; None if the watcher gets none. Ends the stream if the state may not be of the
-        watcher's log: the next opening decides."""
+        """Advances the watcher's log position, and returns it for the next messages. Returns None if no position is to be sent.
+
+        Closes the stream if this server's state may come from a different log than the watcher's views. The handshake of the next stream
+        then resolves the conflict.
+        """
         if watch.place is None:
             return None
         state = self._driver.state
@@ -325,7 +349,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     case _:
                         pass  # content of a newer version
                 self._wakes.hurry(watch.changed.set)
-                watch.backlog.add_response(request.ByteSize())  # a refusal may keep all of its request
+                watch.backlog.add_response(request.ByteSize())  # an error response may retain its whole request
                 if watch.backlog.is_full:
                     watch.changed.set()
                     await watch.backlog.room()
@@ -339,6 +363,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._wakes.hurry(watch.changed.set)
 
     def _keep(self, watch: Watcher, request: catalog_stream_pb2.Keep) -> None:
+        """Handles ``Keep``, with which a watcher checks whether a cached one-shot response is still current."""
         try:
             if not request.mark:
                 raise BadRequest("keep.mark must not be 0", field="keep.mark")
@@ -347,7 +372,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.end(error)
 
     def _ask_fresh(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
-        """Answers a question when the state is as fresh as it demands: under a lease, at once."""
+        """Serves a one-shot read once the state is as fresh as it requires. Under a leader lease, that is immediately."""
         try:
             consistency = consistency_of(request)
         except BadRequest as error:
@@ -365,7 +390,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         watch.coming.add(request.subscription)
 
     async def _answer_gathered(self, watch: Watcher, consistency: Consistency, stream_tasks: StreamTasks) -> None:
-        """A wait serves only the questions that arrived before it began."""
+        """Waits for a fresh state, and serves the batched one-shot reads. Reads that arrive during the wait form the next batch."""
         requests, is_fresh = watch.gathered.pop(consistency), False
         with suppress(RostraError):  # the watcher learns the cause from a barrier
             await self._reads.wait_until_fresh(consistency)
@@ -381,6 +406,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def _subscribe(
         self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks, *, is_fresh: bool = False
     ) -> None:
+        # Validates the request and resolves its token. One-shot reads take this path too.
         secret = bounded_secret(request.token or TOKEN.get() or ANONYMOUS_SECRET)
         try:
             check_datacenter(request.datacenter, self._identity.datacenter)
@@ -403,14 +429,14 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._open(watch, request, topic, secret, caller, is_fresh=is_fresh)
 
     async def _subscribe_later(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, topic: Topic, secret: str) -> None:
-        """Subscribes with a token that may be new."""
+        """Subscribes with a token that this server does not know, and that may have just been created."""
         try:
             caller: Caller | None = await self._access.caller(secret)
         except PermissionDenied as error:
             if topic != token_topic(digest(secret)):
                 watch.refuse(request.subscription, error)
                 return
-            caller = None  # the response is that the token may do nothing
+            caller = None  # the token's own topic then reports that it has no permissions
         except RostraError as error:
             watch.refuse(request.subscription, error)
             return
@@ -428,6 +454,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         *,
         is_fresh: bool = False,
     ) -> None:
+        """Serves a request whose token is resolved: as a one-shot read if requested and possible, otherwise as a subscription."""
         resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
         if request.once and caller is not None and watch.session.response_bytes < MAX_RESPONSE_BYTES:
             response = self.questions.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
@@ -456,14 +483,14 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.forget(request.subscription)
 
     def _publisher(self, topic: Topic, caller: Caller | None) -> Feed:
-        """The publisher of what the caller may see. Raises ``PermissionDenied`` if it may not list the keys with a prefix."""
+        """Returns the publisher of what the caller may see. Raises ``PermissionDenied`` if it may not list the keys with a prefix."""
         assert caller is not None, "only the topic of a token needs no valid one"
         if topic.kind in (TopicKind.KEYS, TopicKind.KEY_NAMES) and self._access.key_list_policy:
             caller.require(Resource.KEY, Level.LIST, rule_name(key_bytes(prefix_and_separator(topic)[0])))
         return self._driver.publications.open(topic, caller if self._access.is_on else None)
 
     def _check_again(self, watch: Watcher, secret: str) -> None:
-        """Looks what the subscriptions with this token may see, after its permissions changed."""
+        """Re-evaluates what the subscriptions with this token may see, after its permissions changed."""
         caller = self._access.caller_now(secret)
         for number, topic in watch.with_token(secret):
             try:
@@ -492,7 +519,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         stream_tasks.start(self._reach(watch, request, consistency, read_index), "catalog: barrier")
 
     async def _reach(self, watch: Watcher, request: catalog_stream_pb2.Barrier, consistency: Consistency, read_index: int) -> None:
-        """Answers a barrier when the state is fresh enough. ``read_index``: the read index, if it is known already; else 0."""
+        """Responds to a barrier once the state is fresh enough. ``read_index`` is the Raft read index if it is already known, otherwise
+        0."""
         try:
             index = await self._reads.wait_until_fresh(consistency, request.timeout_ms / 1000 or None, read_index)
         except RostraError as error:
@@ -505,6 +533,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._wakes.hurry(watch.changed.set)
 
     def _note_fresh(self) -> None:
+        """Announces on all streams that this server has caught up with the leader for the first time."""
         if not self._was_fresh:
             self._was_fresh = True
             self.tell_contact()
@@ -518,6 +547,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         return hello
 
     def _contact(self) -> Contact:
+        """Returns the heartbeat: this server's leader, its lag, and the reason, if any, why it cannot serve barriers."""
         contact = self._leadership.contact(self._driver.state.applied_index)
         hindrance = self._reads.hindrance() or self._link_hindrance(contact)
         return replace(contact, caught_up=self._was_fresh, hindrance=hindrance, consensus_process=self._reads.consensus_process)
@@ -527,5 +557,5 @@ ANOTHER_CLUSTER: Final = "the catalog belongs to another cluster now, or its log
 
 
 def another_cluster() -> Resync:
-    """The error that ends the Watch streams if consensus now belongs to another cluster, or its log was put back."""
+    """Returns the error that closes the Watch streams when consensus belongs to another cluster now, or its log was rolled back."""
     return Resync(ANOTHER_CLUSTER)

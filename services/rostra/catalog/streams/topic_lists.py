@@ -1,4 +1,7 @@
-"""``ListTopic``: the pages of ``LargeReads`` as messages (docs/design/gateway.md#large-lists)."""
+"""Implements ``ListTopic``, which streams a filtered list of nodes, services, instances or checks to an agent.
+
+``LargeReads`` selects the records in pages, and this module converts the pages to messages (docs/design/gateway.md#large-lists).
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
 
 class TopicLists(Servicer):
-    """Serves one method of CatalogStreamService."""
+    """Serves the ``ListTopic`` method of CatalogStreamService."""
 
     def __init__(self, parts: CatalogParts) -> None:
         super().__init__(parts)
@@ -54,7 +57,7 @@ class TopicLists(Servicer):
                     yield part
 
     def _entry(self, record: Node | ServiceSummary | ServiceInstance | Check, latest: int) -> Entry:
-        """The record as a view has it. ``latest`` is the highest index that a summary can have."""
+        """Returns the record as a topic entry, as a subscription would send it. ``latest`` caps the index of a service summary."""
         match record:
             case Node():
                 return Entry(node_key(record.name), record.modify_index, record)
@@ -78,7 +81,7 @@ def _selection(request: ListTopicRequest) -> Selection:
 
 
 def _packed(page: Page) -> Iterator[ListTopicResponse]:
-    """The size of a page is only an estimate, so this divides it further if necessary."""
+    """Yields a page in rostra's compact encoding. The size of a page is only an estimate, so a page that is too large is split."""
     packed = pack_page(page)
     if len(packed) > MAX_PART_BYTES and len(page) > 1:
         yield from _packed(page[: len(page) // 2])

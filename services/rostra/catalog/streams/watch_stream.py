@@ -1,15 +1,20 @@
 """Decides what a server sends on one Watch stream, and in which order (docs/architecture.md, "A read").
 
-Watchers rely on the order: a barrier is answered after the deltas of every live topic up to its index. For this, each turn first notes the
-barriers that are reached, then takes all deltas, then answers the noted barriers. This does not cover a topic whose snapshot is in
-progress. A live topic that is too far behind for deltas gets a new snapshot. Its first part comes before the responses, so that the watcher
-knows that the topic is not live. Watchers that do not ask for ``prompt_barriers`` get the responses after the last part.
+The client of the stream, the *watcher*, subscribes to topics. For each it gets a snapshot in one or more parts, and then deltas from a
+*feed* (``topics.publisher``). A topic is *live* once its snapshot is complete. A *barrier* is the watcher's request to confirm that it is
+up to date. A *turn* is one call of ``turn()``, which returns the next messages.
 
-Each turn has only a few parts of snapshots, and the snapshots take turns. Those of keys and sessions have a line of their own. So neither a
-large snapshot nor thousands of small ones delay deltas, barriers or discovery.
+Ordering: the response to a barrier follows the deltas of every live topic up to the barrier's index. To ensure this, each turn first takes
+the list of reached barriers, then collects all deltas, and then responds to those barriers. The guarantee does not cover a topic whose
+snapshot is in progress. A live topic that is too far behind for deltas gets a new snapshot. Its first part precedes the barrier responses,
+so that the watcher knows that the topic is not live. Watchers that did not request ``prompt_barriers`` get the responses after the last
+part.
 
-The transport would take many MB more than the watcher has processed, and deltas and barriers would wait behind them. So each line has a
-window: it pauses while that much of its snapshots is not confirmed by receipts.
+Fairness: each turn sends only a few snapshot parts, and the snapshots are served in rotation. Snapshots of keys and sessions have a
+separate queue. Neither a large snapshot nor thousands of small ones can therefore delay deltas, barriers or service discovery.
+
+Flow control: the transport would buffer many MB more than the watcher has processed, and deltas and barriers would wait behind that data.
+Each queue therefore has a window: it pauses while ``WINDOW_BYTES`` of its snapshots are not yet acknowledged by *receipts*.
 
 Pure: the sender calls ``turn()`` until it returns nothing, and again after each call of ``wake``.
 """
@@ -31,39 +36,52 @@ from rostra.errors import Busy, RostraError, Unsupported
 from rostra.views.view import name_bytes
 
 MAX_SUBSCRIPTIONS = 65_536
-"""Maximum number of topics of keys and sessions on one stream, and of other topics. A further one is refused with ``Busy``."""
+"""The maximum number of subscriptions on one stream, counted separately for keys and sessions and for all other topics. A further one is
+refused with ``Busy``."""
 MAX_LONG_NAME_BYTES = 32 * 1024 * 1024
-"""The same for the memory of their long names. A topic with a short name is never refused because of these."""
+"""The corresponding limit on the memory of long topic names. It never causes a topic with a short name to be refused."""
 TURN_PARTS = 32
 TURN_BYTES = 8 * 1024
-"""A turn takes no further part from a line of snapshots after the first of both limits."""
+"""A turn takes no further snapshot part from a queue once it reaches this size or ``TURN_PARTS``."""
 WINDOW_BYTES = 1024 * 1024
 RECEIPT_BYTES = WINDOW_BYTES // 4
-"""A line asks for a receipt each time it has sent this much."""
+"""A queue requests a receipt each time it has sent this much."""
 PART_BYTES = (256, 32 * 1024)
-"""A last part and any other part count at least this much, because many small entries cost the watcher more than their bytes."""
+"""The minimum size that a part counts toward the window: (the last part, any other part). Many small entries cost the watcher more than
+their bytes suggest."""
 MAX_ENTRY_BYTES = 64 * 1024 * 1024
-"""Largest entry that is sent. It is larger than a message, so such an entry is sent in fragments. Many writes can make an entry even
-larger; then only the subscription of its topic ends, not the stream."""
+"""The largest entry that is sent. An entry that exceeds the size of a message is sent in fragments. If many writes make an entry even
+larger than this, only the subscription to its topic is closed, not the stream."""
 
 
 class SendDelta(Struct, frozen=True):
+    """A message with changes of a topic. ``also`` lists further subscriptions to which the same delta applies."""
+
     subscription: int
     delta: EncodedDelta
     also: tuple[int, ...] = ()
 
 
 class SendPart(Struct, frozen=True):
+    """A message with one part of a snapshot."""
+
     subscription: int
     part: EncodedPart
     visible_set: str = ""
+    """Identifies what the subscription's token may see. Empty if it may see everything."""
     like: int = 0
+    """If not 0, the entries are omitted, and the watcher copies them from the subscription with this number."""
     once: bool = False
+    """Whether this is the response to a one-shot read, so that no deltas follow."""
     receipt: int = 0
+    """If not 0, a number that the watcher must send back after it has processed the part."""
     fresh: bool = False
+    """For a one-shot read, whether the response is as fresh as the request required."""
 
 
 class SendResumed(Struct, frozen=True):
+    """A message that confirms that the watcher's existing view can be used, without a snapshot."""
+
     subscription: int
     index: int
     once: bool = False
@@ -71,17 +89,23 @@ class SendResumed(Struct, frozen=True):
 
 
 class SendEnded(Struct, frozen=True):
+    """A message that a subscription was refused or closed."""
+
     subscription: int
     error: RostraError
 
 
 class SendReached(Struct, frozen=True):
+    """The response to a barrier."""
+
     barrier: int
     index: int
     error: RostraError | None
 
 
 class SendContact(Struct, frozen=True):
+    """A heartbeat that reports how fresh this server is."""
+
     contact: Contact
 
 
@@ -89,8 +113,7 @@ Send: TypeAlias = SendDelta | SendPart | SendResumed | SendEnded | SendReached |
 
 
 class _Line:
-    """The topics of one limit. ``waiting`` are those that need a snapshot, or more parts of it. ``in_flight`` are the bytes of
-    snapshots that are not confirmed, and ``unasked`` those of them for which no receipt was asked yet."""
+    """The snapshot queue, limits and flow control window of one group of topics: either keys and sessions, or all others."""
 
     __slots__ = ("count", "in_flight", "long_name_bytes", "name", "unasked", "waiting")
 
@@ -101,10 +124,7 @@ class _Line:
 
 
 class _WatchedTopic:
-    """One topic on the stream. It is live unless it waits in its line; ``cursor`` is then the index up to which it has been sent.
-    ``snapshot`` is the snapshot in progress. ``may_share``: messages may be for other subscriptions too. ``example_of`` is the publisher
-    whose entries other subscriptions may take from this one. ``resume_index`` is the one that was offered while the feed was loading.
-    ``ahead_index`` is the index of a view that came from a server further along the log, until the feed has reached it; else 0."""
+    """One subscription on the stream. It is live unless it waits in its snapshot queue."""
 
     __slots__ = ("ahead_index", "cursor", "example_of", "feed", "forget", "line", "may_share", "resume_index", "revision", "snapshot")
 
@@ -113,15 +133,21 @@ class _WatchedTopic:
         self.line = line
         self.forget = forget
         self.may_share = may_share
+        """Whether one message may serve both this subscription and others."""
         self.cursor = 0
+        """While the topic is live, the index up to which it has been sent."""
         self.ahead_index = 0
+        """The index of a resumed view that came from a server further along the log, until the feed reaches that index. Otherwise 0."""
         self.revision = feed.revision
         self.resume_index: int | None = None
+        """The index from which the watcher offered to resume while the feed was still loading."""
         self.snapshot: Snapshot | None = None
+        """The snapshot that is being sent."""
         self.example_of: Publisher | None = None
+        """The publisher whose other subscriptions may copy their entries from this one (``SendPart.like``)."""
 
     def needs_snapshot(self) -> bool:
-        """Whether deltas cannot bring the view up to date, however many the feed has."""
+        """Whether the view needs a snapshot even if the feed still has all deltas."""
         if 0 < self.ahead_index <= self.feed.origin.index:
             index, self.ahead_index = self.ahead_index, 0
             if not self.feed.can_continue(index):
@@ -130,28 +156,33 @@ class _WatchedTopic:
 
 
 class WatchState:
-    """The topics and answers of one stream. ``wake`` is called when there is something to send. ``receipts``: the watcher sends them."""
+    """The subscriptions and the queued responses of one stream.
+
+    ``wake`` is called when there is something to send. ``receipts`` says whether the watcher acknowledges snapshot parts.
+    """
 
     def __init__(self, wake: Callable[[], None], *, prompt_barriers: bool = True, receipts: bool = False) -> None:
         self._has_window = receipts
         self._asked: dict[int, tuple[_Line, int]] = {}
-        """For each receipt that is due: its line, and the bytes that it confirms."""
+        """For each outstanding receipt: its queue, and the number of bytes that it acknowledges."""
         self._last_receipt = 0
         self.encoded: set[Topic] = set()
-        """Topics whose publishers may have grown, because they keep the bytes of a snapshot. The caller empties it."""
+        """Topics whose publishers may use more memory now, because they cache the encoded snapshot. The caller empties the set."""
         self._wake = wake
         self._prompt_barriers = prompt_barriers
         self._subscriptions: dict[int, _WatchedTopic] = {}
         self._dirty: dict[int, None] = {}
         self._catalog, self._keys = _Line("topics of the catalog"), _Line("keys, prefixes and sessions")
         self._recovering: dict[int, None] = {}
-        """Topics that need a snapshot, and that barriers cannot pass yet."""
+        """Subscriptions that were live and need a new snapshot. Barrier responses are held back until the watcher has been notified."""
         self._examples: dict[Publisher, int] = {}
+        """For each publisher, the subscription from which others may copy their entries."""
         self._responses: list[Send] = []
         self._reached: list[SendReached] = []
         self.response_bytes = 0
         """Size of the responses that wait for the next turn."""
         self._progress = 0
+        """The index to announce in the next progress message, or 0."""
         self._contact: Contact | None = None
         self.sent = 0
         """Number of messages that ``turn`` has returned so far."""
@@ -165,8 +196,10 @@ class WatchState:
         return len(self._subscriptions)
 
     def subscribe(self, number: int, feed: Feed, resume_index: int | None = None, *, may_share: bool = False) -> bool:
-        """Starts a subscription. It resumes after ``resume_index`` if the feed knows all changes since, otherwise it begins with a
-        snapshot. Returns False if it is refused."""
+        """Starts a subscription, and returns False if it is refused.
+
+        It resumes after ``resume_index`` if the feed has all changes since then. Otherwise it starts with a snapshot.
+        """
         self.unsubscribe(number)
         line = self._keys if feed.topic.kind in KEYS_AND_SESSIONS else self._catalog
         if line.count >= MAX_SUBSCRIPTIONS:
@@ -184,7 +217,7 @@ class WatchState:
         if not self._resume(number, subscription, resume_index):
             subscription.resume_index = resume_index if feed.origin.is_loading else None
             if feed.origin.is_loading and resume_index is None and self._prompt_barriers:
-                self._responses.append(_beginning(number, feed))  # a read that gives up can then name the cause
+                self._responses.append(_beginning(number, feed))  # lets a read that times out report that the snapshot was still loading
             line.waiting[number] = subscription
             self._wake()
         return True
@@ -198,7 +231,7 @@ class WatchState:
         return True
 
     def replace(self, number: int, feed: Feed) -> None:
-        """Continues a subscription with another feed, because the watcher may see something else now. It gets a new snapshot."""
+        """Switches a subscription to another feed, because the watcher's permissions changed. The watcher gets a new snapshot."""
         subscription = self._subscriptions.get(number)
         if subscription is not None and subscription.feed is not feed:
             subscription.forget()
@@ -214,12 +247,12 @@ class WatchState:
         self._recover(number, subscription)
 
     def end(self, number: int, error: RostraError) -> None:
-        """Ends a subscription with an error."""
+        """Closes a subscription with an error."""
         self.unsubscribe(number)
         self.refuse(number, error)
 
     def unsubscribe(self, number: int) -> None:
-        """Ends a subscription. Does nothing if it does not exist."""
+        """Removes a subscription. Does nothing if it does not exist."""
         subscription = self._subscriptions.pop(number, None)
         if subscription is not None:
             subscription.forget()
@@ -231,39 +264,41 @@ class WatchState:
             self._end_example(number, subscription)
 
     def answer(self, send: Send) -> None:
-        """Sends a message that belongs to no subscription of this session, in the next turn."""
+        """Queues a message that belongs to no active subscription, for the next turn."""
         self._responses.append(send)
         self.response_bytes += 256 + (len(send.part.entries) if isinstance(send, SendPart) else 0)
         self._wake()
 
     def refuse(self, number: int, error: RostraError) -> None:
-        """Tells the watcher that a subscription is refused."""
-        self.answer(SendEnded(number, error.with_traceback(None)))  # its frames have the whole batch of requests
+        """Notifies the watcher that a subscription is refused."""
+        self.answer(SendEnded(number, error.with_traceback(None)))  # the traceback would keep the whole batch of requests in memory
 
     def answer_barrier(self, barrier: int, index: int, error: RostraError | None = None) -> None:
-        """Answers a barrier in one of the next turns. Everything up to ``index`` must have been published before this call."""
+        """Responds to a barrier in one of the next turns. Everything up to ``index`` must have been published before this call."""
         self._reached.append(SendReached(barrier, index, error))
         self._wake()
 
     def confirm(self, receipt: int) -> None:
-        """Takes a receipt. Ignores one that is not due."""
+        """Frees the part of the window that a receipt acknowledges. Ignores an unexpected receipt."""
         if (asked := self._asked.pop(receipt, None)) is not None:
             asked[0].in_flight -= asked[1]
             self._wake()
 
     def tell_progress(self, index: int) -> None:
-        """Sends a progress message as soon as everything up to ``index`` has been sent. It must have been published before this call. If
-        several messages are due, only the newest is sent."""
+        """Sends a progress message (an unrequested barrier response) as soon as everything up to ``index`` has been sent.
+
+        Those changes must have been published before this call. If several progress messages are due, only the newest is sent.
+        """
         self._progress = max(self._progress, index)
         self._wake()
 
     def tell_contact(self, contact: Contact) -> None:
-        """Sends the server's freshness in the next turn. Only the newest value is sent."""
+        """Sends a heartbeat with the server's freshness in the next turn. Only the newest value is sent."""
         self._contact = contact
         self._wake()
 
     def close(self) -> None:
-        """Ends all subscriptions."""
+        """Removes all subscriptions."""
         for number in tuple(self._subscriptions):
             self.unsubscribe(number)
 
@@ -295,7 +330,7 @@ class WatchState:
 
     def _mark(self, number: int) -> None:
         subscription = self._subscriptions.get(number)
-        # A snapshot in progress is finished first, because a watcher drops its parts only for another visible set.
+        # A snapshot in progress is finished first, because a watcher discards received parts only if the visible set changes.
         if subscription is not None and subscription.snapshot is None and subscription.needs_snapshot():
             self._start_over(number, subscription)
         self._dirty[number] = None
@@ -303,6 +338,7 @@ class WatchState:
 
     def _take_deltas(self, sends: list[Send]) -> None:
         dirty, self._dirty = self._dirty, {}
+        # Subscriptions with the same publisher and cursor share their delta messages.
         alike: dict[object, list[int]] = {}
         for number in dirty:
             subscription = self._subscriptions[number]
@@ -327,6 +363,7 @@ class WatchState:
         self._end_example(number, subscription)
 
     def _take_parts(self, line: _Line, sends: list[Send]) -> None:
+        """Appends snapshot parts to ``sends``, serving the waiting subscriptions in rotation until the turn's limit is reached."""
         parts = size = 0
         for _ in range(len(line.waiting)):
             number, subscription = next(iter(line.waiting.items()))
@@ -364,7 +401,11 @@ class WatchState:
         return replace(send, receipt=self._last_receipt)
 
     def _next_part(self, number: int, subscription: _WatchedTopic) -> SendPart | None:
-        """Returns None if the subscription resumes, and while it waits: for its feed, or for another one that gets the same entries."""
+        """Returns the next part of a subscription's snapshot.
+
+        Returns None if the subscription resumes instead, or if it must wait: for its feed to load, or for the subscription from which it
+        will copy its entries.
+        """
         origin, visible_set = subscription.feed.origin, subscription.feed.topic.visible_set
         if origin.is_loading and subscription.snapshot is None:
             return None
@@ -392,5 +433,5 @@ class WatchState:
 
 
 def _beginning(number: int, feed: Feed) -> SendPart:
-    """An empty first part of a snapshot."""
+    """Returns an empty first part, which notifies the watcher that a snapshot has started."""
     return SendPart(number, EncodedPart(feed.origin.index, b"", more=True), feed.topic.visible_set)

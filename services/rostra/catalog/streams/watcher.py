@@ -1,4 +1,7 @@
-"""The state of one Watch stream: what it sends next, its tokens, and its end."""
+"""The server's state for one Watch stream: the capabilities of its client, its waiting requests, and the tokens of its subscriptions.
+
+The *watcher* is the client, usually an agent. ``servicer`` handles its requests, and ``watch_stream`` orders the outgoing messages.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +27,7 @@ from rostra.v1 import catalog_stream_pb2
 
 
 class Watcher:
-    """One Watch stream. ``cluster_id`` is the one that the watcher was told. ``place`` is the last one that it has; None if it named none.
-    ``doubts`` counts the views of such a watcher that were compared with the leader's state."""
+    """One Watch stream."""
 
     def __init__(self, opening: catalog_stream_pb2.WatchRequest, wakes: TurnLimit, token_watches: TokenWatches) -> None:
         self.hello = opening.hello
@@ -35,48 +37,56 @@ class Watcher:
         self.datacenters: catalog_stream_pb2.DatacenterList | None = None
         """The last list that was sent."""
         self.cluster_id = ""
+        """The cluster ID that was sent to the watcher."""
         self.place: Place | None = None
+        """The last log position that the watcher knows. None for an older agent, which sends no position."""
         self.doubts = 0
+        """The number of an older agent's views that were compared with the leader's state, to detect a rollback of the log."""
         self.changed = asyncio.Event()
+        """Wakes the task that sends on the stream."""
         self.backlog = Backlog()
         wake = partial(_wake, wakes, self.changed)
         self.session = WatchState(wake, prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
+        """The subscriptions and the messages that wait to be sent."""
         self.listener = Listener(self.session.tell_contact)
+        """Schedules the heartbeats that report the server's freshness."""
         self.keeper = Keeper(self.session.answer)
+        """The one-shot responses that the watcher has cached."""
         self.tokens = StreamTokens(token_watches, wake)
+        """The tokens whose permissions the watcher has requested to watch."""
         self.barriers = 0
         self.done = False
         self.error: RostraError | None = None
         self.coming: set[int] = set()
-        """Subscriptions that wait for their turn or for a fresh state, or whose token is being looked for."""
+        """The numbers of the subscriptions that wait in a queue, for a fresh state, or for the lookup of their token."""
         self.gathered: dict[Consistency, list[catalog_stream_pb2.Subscribe]] = {}
-        """Questions that will share the next wait for a fresh state."""
+        """One-shot reads that will share the next wait for a fresh state."""
         self.waiting_bytes = 0
-        """Memory of the questions that are gathered, or wait for a fresh state."""
+        """The memory of the one-shot reads that are batched or already wait for a fresh state."""
         self._tokens: dict[str, _WatchToken] = {}
         self._token_of: dict[int, str] = {}
 
     @property
     def is_quiet(self) -> bool:
-        """Whether a watcher that has received all ``session.sent`` messages is up to date."""
+        """Whether nothing is left to send, so that a watcher that has received ``outbox.sent`` messages is up to date."""
         return self.session.is_quiet and self.tokens.is_quiet
 
     def end(self, error: RostraError | None) -> None:
-        """Ends the stream, with an error if one is given."""
+        """Signals the sending task to close the stream, with an error if one is given."""
         if not self.done:
             self.done, self.error = True, error
         self.coming.clear()
         self.changed.set()
 
     def take_tokens(self, request: catalog_stream_pb2.WatchTokens) -> None:
-        """Ends the stream if the request exceeds a limit."""
+        """Starts and stops watching the tokens that the request names. Closes the stream if the request exceeds a limit."""
         try:
             self.tokens.take(request)
         except RostraError as error:
             self.end(error)
 
     def turn(self) -> Sequence[Send | SendTokens]:
-        """The messages to send now. Tokens come first, so that no barrier passes a change of permissions."""
+        """Returns the messages to send now. Token states come first, so that no barrier response overtakes a change of permissions."""
         if (tokens := self.tokens.turn()) is not None:
             self.session.sent += 1
             if not self.tokens.is_quiet:
@@ -85,20 +95,20 @@ class Watcher:
         return self.session.turn() if tokens is None else (tokens, *self.session.turn())
 
     def close(self) -> None:
-        """Ends all subscriptions."""
+        """Removes all subscriptions."""
         self.tokens.close()
         for token in self._tokens.values():
             token.stop()
         self.session.close()
 
     def refuse(self, number: int, error: RostraError) -> None:
-        """Refuses a subscription whose token was looked for."""
+        """Refuses a subscription after the lookup of its token, unless the watcher has cancelled it in the meantime."""
         if number in self.coming:
             self.coming.discard(number)
             self.session.refuse(number, error)
 
     def note(self, number: int, topic: Topic, secret: str, publisher: TokenPublisher, check_again: Callable[[Watcher, str], None]) -> None:
-        """Notes the token of a subscription. ``check_again`` is called when its permissions change."""
+        """Records the token of a subscription. ``check_again`` is called when the token's permissions change."""
         self.forget(number)
         token = self._tokens.get(secret)
         if token is None:
@@ -107,7 +117,7 @@ class Watcher:
         self._token_of[number] = secret
 
     def forget(self, number: int) -> None:
-        """Forgets the token of a subscription that ends."""
+        """Stops tracking a subscription and its token, and cancels it if it is still pending."""
         self.coming.discard(number)
         secret = self._token_of.pop(number, None)
         if secret is not None:
@@ -118,12 +128,12 @@ class Watcher:
                 del self._tokens[secret]
 
     def with_token(self, secret: str) -> Sequence[tuple[int, Topic]]:
-        """The subscriptions with this token."""
+        """Returns the number and topic of each subscription with this token."""
         return tuple(self._tokens[secret].topics.items()) if secret in self._tokens else ()
 
 
 class _WatchToken(Struct, frozen=True):
-    """A token that some subscriptions of a stream have. ``stop`` ends the watch of its permissions."""
+    """The subscriptions of a stream that use one token. ``stop`` stops watching the token's permissions."""
 
     topics: dict[int, Topic]
     stop: Callable[[], None]

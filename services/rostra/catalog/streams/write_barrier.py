@@ -1,4 +1,7 @@
-"""Holds the writes of a stream until the state has every revocation that was acknowledged before they arrived."""
+"""Delays the writes of a stream until this server has caught up with the leader, if ACLs are enforced.
+
+A write is authorized against the local state, which must therefore include every revocation that was acknowledged before the write arrived.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,10 @@ Release = Callable[[Write, StreamWrite, RostraError | None], None]
 
 
 class WriteBarrier:
-    """Releases writes in order of arrival. One read round covers all that arrived before it. The wait counts toward their timeouts."""
+    """Releases writes in order of arrival.
+
+    One freshness check with the leader covers all writes that arrived before it. The wait counts toward their timeouts.
+    """
 
     def __init__(self, parts: CatalogParts, backlog: Backlog, tasks: StreamTasks, release: Release) -> None:
         self._is_enforced = parts.access.mode is AccessMode.ON
@@ -67,7 +73,8 @@ class WriteBarrier:
         try:
             await self._reads.wait(Consistency.DEFAULT)
             if len(batch) < min(len(self._held), FULL_BATCH):
-                # The newer writes need a round anyway. Waiting for it saves a commit, and keeps concurrent clients in one group.
+                # The newer writes need another freshness check anyway. Waiting for it saves a commit, and keeps concurrent clients in one
+                # batch.
                 batch = tuple(self._held)
                 await self._reads.wait(Consistency.DEFAULT)
         except RostraError as error:

@@ -1,6 +1,7 @@
-"""Tells watchers once that a response that they keep has changed (docs/design/views.md#answers-in-an-outage).
+"""Cache invalidation for the responses to one-shot reads, which agents keep (docs/design/views.md#answers-in-an-outage). Pure.
 
-The server remembers only a name and an index for each response, until the next change of that name. Pure.
+An agent identifies each cached response by a number, its *mark*. The server remembers only the topic and the index of each response. When
+the topic next changes, it sends one ``KeptNotice`` on the agent's Watch stream and forgets the response.
 """
 
 from __future__ import annotations
@@ -13,27 +14,27 @@ from rostra.common.model.topics import Topic
 from rostra.common.role_clients.messages import ALL_MARKS, KeptNotice
 
 MAX_OF_STREAM: Final = 32_768
-"""Most answers of one stream. That is more than fit into the memory that a hub has for them."""
+"""The maximum number of tracked responses for one stream. This is more than an agent's cache can hold."""
 MAX_OF_SERVER: Final = 262_144
-"""Most answers of all streams. They take about 100 MB. Beyond either limit, the oldest is forgotten."""
+"""The maximum number for all streams, which takes about 100 MB. Beyond either limit, the oldest response is forgotten."""
 
 
 class Keeper:
-    """The responses that the watcher of one stream keeps. ``tell`` sends it a notice."""
+    """The responses that the client of one stream has cached. ``tell`` sends a notice to that client."""
 
     __slots__ = ("responses", "tell")
 
     def __init__(self, tell: Callable[[KeptNotice], None]) -> None:
         self.tell = tell
         self.responses: OrderedDict[int, Topic] = OrderedDict()
-        """By mark, the oldest first."""
+        """The topic of each response by its mark, the oldest first."""
 
 
 _Response: TypeAlias = tuple[Keeper, int]
 
 
 class KeptResponses:
-    """The responses of all streams. Topics are normalized."""
+    """The cached responses of all streams. Callers must pass normalized topics."""
 
     def __init__(self) -> None:
         self._by_topic: dict[Topic, dict[_Response, int]] = {}
@@ -43,7 +44,7 @@ class KeptResponses:
         return len(self._by_age)
 
     def add(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
-        """Remembers a response that shows the changes up to ``index``. It replaces an earlier one with that mark."""
+        """Remembers a response that includes the changes up to ``index``. It replaces an earlier one with that mark."""
         if mark in keeper.responses:
             self._remove(keeper, mark)
         elif len(keeper.responses) >= MAX_OF_STREAM:
@@ -56,14 +57,15 @@ class KeptResponses:
         self._by_topic.setdefault(topic, {})[response] = index
 
     def changed(self, topic: Topic, index: int) -> None:
-        """Takes a change. A server that lags may apply one that a response already shows."""
+        """Invalidates the responses that are older than this change. A lagging server may apply a change that a response already
+        includes."""
         if (responses := self._by_topic.get(topic)) is not None:
             for keeper, mark in [response for response, shown in responses.items() if shown < index]:
                 self._remove(keeper, mark)
                 keeper.tell(KeptNotice(mark, changed_index=index))
 
     def forget_all(self) -> None:
-        """Called when the state is replaced, so that its changes are unknown."""
+        """Invalidates all responses. Called when the state is replaced, because it is then unknown which topics changed."""
         for keeper in {keeper for keeper, _ in self._by_age}:
             keeper.responses.clear()
             keeper.tell(KeptNotice(ALL_MARKS))
@@ -71,7 +73,7 @@ class KeptResponses:
         self._by_age.clear()
 
     def close(self, keeper: Keeper) -> None:
-        """Forgets the responses of a stream that has ended."""
+        """Forgets the responses of a stream that has closed."""
         for mark in tuple(keeper.responses):
             self._remove(keeper, mark)
 

@@ -1,7 +1,10 @@
-"""The records of a published topic in the order of a gRPC list, each with its encoded fragment (docs/design/doors.md#long-lists). Pure.
+"""Caches the records of a topic for the list methods of gRPC, in list order and already encoded (docs/design/doors.md#long-lists). Pure.
 
-Records are kept in small blocks. A change replaces one block, so a reader captures the list by copying only the references to the blocks,
-and what was selected from the other blocks stays valid.
+A *fragment* is the protobuf encoding of one record; a response is a concatenation of fragments. A *selection* is the result of one filter
+on one block.
+
+Records are kept in small copy-on-write blocks. A reader therefore captures the list by copying only the references to the blocks, and a
+change leaves the cached selections of the other blocks valid.
 """
 
 from __future__ import annotations
@@ -40,8 +43,9 @@ class ListForm(Struct, frozen=True):
     key: Callable[[Any], ListKey]
     """Returns the key by which a record is sorted and paginated."""
     message: Callable[[Any], Message]
+    """Converts a record to its protobuf message."""
     is_as_published: bool
-    """Whether the message is the unchanged value of the entry, so that the publisher's bytes contain it."""
+    """Whether the message is the unchanged value of the entry, so that its fragment can be taken from the publisher's encoded entry."""
 
     def encode(self, records: list[Any]) -> Selected:
         """Encodes records that have no cached fragments."""
@@ -49,7 +53,7 @@ class ListForm(Struct, frozen=True):
 
 
 class Selected(Struct, frozen=True):
-    """Consecutive records of a response, their fragments, and the total size of these."""
+    """Consecutive records of a response, their fragments, and the total size of the fragments."""
 
     records: list[Any]
     fragments: list[bytes]
@@ -73,15 +77,15 @@ class Block(Struct, eq=False):
 
 
 class Listing:
-    """One form of a topic. It is complete when the publisher has added the entries of all ``pending`` keys."""
+    """The records of one topic in one ``ListForm``. It is complete when the publisher has added the entries of all ``pending`` keys."""
 
     def __init__(self, form: ListForm, keys: Iterable[str]) -> None:
         self.pending = list(keys)[::-1]
-        """The next key is the last."""
+        """The keys that remain to be loaded, in reverse order."""
         self.size = 0
         """Approximate memory usage in bytes."""
         self.idle_since: float | None = None
-        """The time of the first sweep after the last read."""
+        """The time of the first periodic cleanup after the last read. Idle listings are eventually dropped."""
         self._form = form
         self._captures = 0
         self._blocks = [Block([], [], 0)]

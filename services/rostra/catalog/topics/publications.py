@@ -1,9 +1,11 @@
-"""Publishes the changes of watched topics, and wakes reads that wait for a topic to change.
+"""Publishes the changes of watched topics, and wakes the blocking queries that wait for a topic to change.
 
-A topic gets its publisher with the first subscription (``topic_parts``). The publisher lives for a while after the last watcher left, so
-that a watcher that reconnects can resume from the publisher's ring of deltas. All publishers together have a limit in bytes.
+A watcher pulls from a *feed*: the publisher of a whole topic, or the part of it that the watcher's token may see (its *visible set*).
 
-A publisher that only the lists of gRPC use gets its changes at the next read, so that writes do not pay for encoding them.
+A topic gets its publisher with the first subscription (``topic_parts``). The publisher lives for a while after the last watcher has left,
+so that a watcher that reconnects can resume from the publisher's ring buffer of deltas. The total memory of all publishers is limited.
+
+If only the list methods of gRPC use a publisher, its changes are deferred until the next read, so that writes do not pay for encoding them.
 """
 
 from __future__ import annotations
@@ -30,19 +32,24 @@ from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.topics import ACCESS_TOPIC, SHARED_INDEX, SOME_SESSIONS, Entry, Topic
 
 AccessListener: TypeAlias = Callable[[int, Collection[str] | None], None]
-"""Gets the log index of a change of access control, and the keys of ``ACCESS_TOPIC`` that changed; None: everything may have changed."""
+"""Called with the log index of a change of access control and the changed keys of ``ACCESS_TOPIC``, or None if anything may have
+changed."""
 
 KEEP_S: Final = 60.0
 """How long a topic without watchers keeps its publisher."""
 MAX_BYTES: Final = 128 * 1024 * 1024
-"""Memory for all publishers. Beyond it, those without watchers are dropped, then the largest rings. If the entries alone take more, no
-further part of a topic is published. Whole topics are never refused: their entries only refer to the state, and grow with it."""
+"""The memory limit for all publishers.
+
+Above it, publishers without watchers are dropped first, and then the largest ring buffers. If the entries alone exceed it, new feeds for
+restricted tokens are refused. Feeds of whole topics are never refused: their entries only refer to the state, and grow with it.
+"""
 LISTED_BYTES: Final = 500
 """Estimated memory for an entry of a topic with a listing."""
 SWEEP_FEEDS: Final = (200, 2000)
-"""Least and most feeds that one sweep looks at. The most take about 5 ms."""
+"""The minimum and maximum number of feeds that one sweep inspects. The maximum takes about 5 ms."""
 SWEEPS: Final = 20
-"""Within these limits, this many sweeps cover all feeds. Otherwise the 5,000 of a preloading DNS would cost half a percent of a core."""
+"""Within those limits, this many sweeps cover all feeds. Sweeping all 5,000 feeds of a preloading DNS server each time would cost half a
+percent of a core."""
 
 _size: Final = attrgetter("size")
 
@@ -57,7 +64,7 @@ class _Deferred(Struct):
 
 
 class Publications:
-    """The publishers of one state. ``reload`` switches to another state. ``size`` is about how many bytes of memory they take."""
+    """All publishers of one catalog state. ``reload`` switches to another state. ``size`` is their approximate memory in bytes."""
 
     def __init__(self, state: CatalogState, max_bytes: int = MAX_BYTES) -> None:
         self._state = state
@@ -69,23 +76,23 @@ class Publications:
         """The time of the last sweep before memory had to be freed."""
         self._topics: dict[Topic, TopicParts] = {}
         self._sizes: dict[Topic, int] = {}
-        """What each topic adds to ``size``."""
+        """The contribution of each topic to ``size``."""
         self._unswept: list[Topic] = []
         self._feeds: dict[Topic, Feed] = {}
-        """By topic with visible set."""
+        """The feeds, by their topic tagged with its visible set."""
         self._idle_since: dict[Topic, float] = {}
         self._waiting: dict[Topic, set[asyncio.Future[None]]] = {}
         self._watched_keys = WatchedKeys()
         self._changed: dict[Topic, dict[str, int]] = {}
         """The keys that changed since the last ``flush``, each with the index of its last change."""
         self._repeated: dict[Topic, set[str]] = {}
-        """Those of them that changed more than once."""
+        """The keys in ``_changed`` that changed more than once."""
         self._renamed_index = state.applied_index
         """No node or service was renamed after this index."""
         self._deferred: dict[Topic, _Deferred] = {}
-        """Topics that only lists have opened."""
+        """The unpublished changes of the topics that only list methods have opened."""
         self._loading: dict[Topic, TopicParts] = {}
-        """Topics with feeds that wait for their entries, in the order of their next slices."""
+        """Topics with feeds that are still loading their entries, in the order in which they get their next time slice."""
         self.kept = KeptResponses()
         self.on_access_change: AccessListener = lambda index, keys: None
 
@@ -97,8 +104,11 @@ class Publications:
     @overload
     def open(self, topic: Topic, caller: Caller | None) -> Feed: ...
     def open(self, topic: Topic, caller: Caller | None = None) -> Feed:
-        """The feed of what the caller may see of that topic; without a caller, of everything. Listen to it before the next call. Raises
-        ``Busy`` if there is no room for it. The feed of a large topic gets its entries in later turns of the event loop."""
+        """Returns the feed of what the caller may see of a topic. Without a caller, returns the feed of the whole topic.
+
+        Add a listener before the next call, which may drop feeds without watchers. Raises ``Busy`` if there is no memory for the feed. The
+        feed of a large topic loads its entries in later iterations of the event loop.
+        """
         self._trim()
         topic = normalized(topic)
         self._publish_deferred(topic)
@@ -133,7 +143,10 @@ class Publications:
         return None if feed is None else feed.origin
 
     def after(self, topic: Topic, caller: Caller, index: int) -> Sequence[EncodedDelta] | None:
-        """As ``Publisher.after``, for an open topic of keys. If a view has followed only the caller's part, that may reach further back."""
+        """Returns the deltas of an open topic of keys after ``index``, or None if they are no longer available.
+
+        Falls back to the feed for the caller's visible set, whose deltas may reach further back than those of the whole topic.
+        """
         whole = self._feeds[topic].origin
         if (deltas := whole.after(index)) is not None:
             return deltas
@@ -143,15 +156,17 @@ class Publications:
         return [*deltas, EncodedDelta(max(whole.index, part.origin.index), b"")]
 
     def refresh(self, topic: Topic) -> None:
-        """Brings that publisher up to date, and restarts the time for which it stays open without watchers."""
+        """Brings the topic's publisher up to date, and restarts its idle timeout."""
         if (deferred := self._deferred.get(topic)) is not None:
             deferred.published = 0
             self._publish_deferred(topic)
         self._idle_since.pop(topic, None)
 
     def has_room_for_listing(self, entries: int) -> bool:
-        """Whether a listing of so many entries is likely to fit. False for ``KEEP_S`` after memory had to be freed, or each read of a list
-        that is too large would load it again."""
+        """Whether a listing with this many entries is likely to fit into memory.
+
+        Returns False for ``KEEP_S`` after memory had to be freed. Otherwise, each read of a list that is too large would load it again.
+        """
         return self._swept_at - self._trimmed_at >= KEEP_S and self.size + LISTED_BYTES * entries <= self._max_bytes * 3 // 4
 
     def _load_later(self, parts: TopicParts) -> None:
@@ -161,7 +176,8 @@ class Publications:
             self._loading[parts.topic] = parts
 
     def _load_slice(self) -> None:
-        """The topics take turns. Between two callbacks, all changes have been published."""
+        """Loads the next topic for one time slice, in rotation. This runs as its own callback, so all changes have been published before
+        it."""
         parts, time_slice = self._loading.pop(next(iter(self._loading))), TimeSlice()
         if self._loading:
             asyncio.get_running_loop().call_soon(self._load_slice)
@@ -173,7 +189,7 @@ class Publications:
         self.count(parts.topic)
 
     def count(self, topic: Topic) -> None:
-        """Takes note that the publishers of a topic may have grown."""
+        """Measures the publishers of a topic again because they may have grown, and frees memory if necessary."""
         self._measure(Topic(topic.kind, topic.name) if topic.visible_set else topic)
         self._trim()
 
@@ -187,7 +203,7 @@ class Publications:
         return self._state
 
     def publish(self, index: int, applied: ApplyResult) -> None:
-        """Takes the changes of one log entry. The caller must call ``flush`` before its next await."""
+        """Collects the changes of one log entry. The caller must call ``flush`` before its next await."""
         for topic, keys in applied.touched.items():
             if topic in self._topics or topic == ACCESS_TOPIC:
                 self._note(topic, dict.fromkeys(keys, index))
@@ -202,7 +218,8 @@ class Publications:
             self.flush()
 
     def _note(self, topic: Topic, keys: dict[str, int]) -> None:
-        if topic.kind in SOME_SESSIONS:  # they publish nothing about hidden entries, so a snapshot could not repair a view
+        # not batched: these topics publish nothing about hidden entries, so a snapshot could not repair a view
+        if topic.kind in SOME_SESSIONS:
             self._publish_changed(topic, keys)
         elif (changed := self._changed.get(topic)) is None:
             self._changed[topic] = keys
@@ -212,7 +229,7 @@ class Publications:
             changed.update(keys)
 
     def _publish_keys(self, index: int, changes: KeyChanges) -> None:
-        """Publishes at once, so that who watches a key sees each of its values."""
+        """Publishes immediately instead of at ``flush``, so that the watchers of a key see each of its values."""
         for topic, touched in self._watched_keys.touched(changes).items():
             if (parts := self._topics.get(topic)) is not None:
                 parts.publish_keys(index, touched)
@@ -224,7 +241,10 @@ class Publications:
         self._advance([topic for prefix in prefixes for topic in self._watched_keys.overlapping(prefix)])
 
     def _advance(self, topics: Sequence[Topic]) -> None:
-        """Gives views the index that a plain read shows. It also rises if a parent is deleted, or if old removals are folded."""
+        """Raises the index of these topics to the one that a non-blocking read reports.
+
+        That index also rises without a change of entries: when an enclosing prefix is deleted, or when old tombstones are merged.
+        """
         for topic in topics:
             self._publish_deferred(topic)
             if (parts := self._topics.get(topic)) is not None and not parts.is_loading:
@@ -256,7 +276,8 @@ class Publications:
             self._advance([topic for topic in self._topics if forgotten_name(topic).startswith(names)])
 
     def _defer(self, topic: Topic, keys: dict[str, int]) -> None:
-        """Drops the publisher once following the changes costs more than encoding the whole list."""
+        """Defers the changes of a topic that only lists use. Drops the publisher once following them costs more than encoding the whole
+        list."""
         deferred = self._deferred[topic]
         deferred.keys.update(keys)
         if len(deferred.keys) > MAX_PART_ENTRIES:
@@ -332,7 +353,8 @@ class Publications:
             self._trim()
 
     def _trim(self) -> None:
-        """If the publishers are too large, frees a quarter of the limit, so that this is not done after each change."""
+        """Frees memory if the publishers exceed the limit. It goes down to three quarters of the limit, so that this does not run after
+        each change."""
         if self.size <= self._trim_at:
             return
         self._trimmed_at = self._swept_at

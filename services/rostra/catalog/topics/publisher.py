@@ -1,11 +1,13 @@
 """Publishes one topic of the catalog to all of its watchers, on any number of streams (docs/architecture.md, "A read").
 
-A publisher has the topic's entries, and a ring of the last deltas. Each watcher has a *cursor*: the index up to which it has been sent the
-topic. It pulls the deltas after its cursor. A watcher that is far behind pulls one delta with the last value of each changed entry instead.
-If that is too large, or the watcher is new, it pulls a snapshot. The ring is thus one bounded queue for all watchers, and a slow watcher
-delays no other.
+A publisher holds the topic's entries and a ring buffer of the latest deltas. Each watcher has a *cursor*: the index up to which the topic
+has been sent to it. It pulls the deltas after its cursor. A watcher that is far behind instead pulls one merged delta with the last value
+of each changed entry. If that is too large, or the watcher is new, it pulls a snapshot. The ring is thus one bounded queue for all
+watchers, and a slow watcher delays no other.
 
-Each entry is encoded once for all watchers, by the caller's function ``encode``. The lists of gRPC reuse these bytes (``listing``).
+Watchers whose token may see only part of the topic pull through an ``Audience``.
+
+Each entry is encoded once for all watchers, by the caller's function ``encode``. The list methods of gRPC reuse these bytes (``listing``).
 """
 
 from __future__ import annotations
@@ -27,14 +29,15 @@ MAX_RING_DELTAS: Final = 2048
 """Maximum number of deltas in the ring, and of entries whose last change is remembered."""
 MAX_RING_BYTES: Final = 2 * 1024 * 1024
 SERVICE_RING_BYTES: Final = 4096
-"""The ring of a service is limited to this, or to twice its entries. A merged delta serves as well, and preloading watches all services."""
+"""The ring of a service is limited to this size or twice the size of its entries, whichever is larger. It is small because a merged delta
+works equally well, and a preloading DNS server watches all services."""
 MAX_DELTA_BYTES: Final = 1024 * 1024
 """Largest delta. A delta has to fit in one message, because a watcher resumes at its index. A larger change is sent as a snapshot, in
 parts."""
 MAX_PART_BYTES: Final = 256 * 1024
 """Largest part of a snapshot, well below the limit of a message. Only a part with a single entry can be larger."""
 MAX_PART_ENTRIES: Final = 128
-"""Maximum number of entries that are encoded at once. This takes about a millisecond."""
+"""Maximum number of entries that are encoded in one step. This takes about a millisecond."""
 ITEM_BYTES: Final = 200
 """Memory for an entry or a delta without its bytes. The value of an entry belongs to the state."""
 TOPIC_BYTES: Final = 1024
@@ -46,7 +49,7 @@ Encode = Callable[[Entry], bytes]
 
 
 class EncodedDelta(Struct, frozen=True):
-    """The changes of one log entry to the topic, as bytes. ``hides``: the watchers may not see some entries of the topic."""
+    """The encoded changes of one log entry to the topic. ``hides`` is true if the topic has entries that the watchers may not see."""
 
     index: int
     entries: bytes
@@ -65,10 +68,10 @@ class EncodedPart(Struct, frozen=True):
 
 
 class _Watched:
-    """Has watchers."""
+    """The base class of feeds: it holds the callbacks of their watchers."""
 
     def __init__(self) -> None:
-        self._listeners: dict[Callable[[], None], None] = {}  # in order: that of a set would differ from run to run
+        self._listeners: dict[Callable[[], None], None] = {}  # a dict, because the order of a set would differ between runs
         self.revision = 0
         """Rises when the entries change without a new index. Every watcher then needs a snapshot."""
 
@@ -88,8 +91,7 @@ class _Watched:
 
 
 class Publisher(_Watched):
-    """Publishes one topic. ``index`` is the log index of the last published change, deletions included. ``hides``: the topic has further
-    entries, which the watchers may not see. ``is_loading``: it has no entries yet, and nothing may be pulled."""
+    """Holds the entries and recent deltas of one topic for its watchers."""
 
     def __init__(
         self,
@@ -104,12 +106,15 @@ class Publisher(_Watched):
         super().__init__()
         self.topic = topic
         self.hides = False
+        """Whether the topic has further entries, which the watchers may not see."""
         self.is_loading = False
+        """Whether the entries are still being loaded. Nothing may be pulled until then."""
         self._own_size = TOPIC_BYTES + name_bytes(topic)
         self._encode = encode
         self._ring_deltas = ring_deltas
         self._ring_bytes = ring_bytes
         self.index: int = index
+        """The log index of the last published change, including deletions."""
         self._ring_size: int = 0
         self._entries = {entry.key: entry for entry in entries}
         self.drop_past()
@@ -122,16 +127,16 @@ class Publisher(_Watched):
 
     @property
     def origin(self) -> Publisher:
-        """The publisher itself; see ``Audience``."""
+        """Returns this publisher, so that it has the same interface as ``Audience``."""
         return self
 
     def can_continue(self, index: int) -> bool:
-        """Always true; see ``Audience``."""
+        """Returns True, because only an ``Audience`` restricts the indexes from which a view may resume."""
         return True
 
     @property
     def size(self) -> int:
-        """About how many bytes of memory the publisher takes."""
+        """Returns the approximate memory of the publisher in bytes."""
         items = len(self._entries) + len(self._ring) + len(self._latest)
         listed = sum([TOPIC_BYTES + listing.size for listing in self.listings.values()]) if self.listings else 0
         return self._own_size + ITEM_BYTES * items + self._ring_size + self._encoded_size + self._latest_size + listed
@@ -171,13 +176,13 @@ class Publisher(_Watched):
         self.take(index, {entry.key: entry for entry in entries})
 
     def take(self, index: int, entries: dict[str, Entry]) -> None:
-        """``reset`` without a copy. It ends the loading."""
+        """Replaces the whole topic like ``reset``, but takes ownership of the dictionary. This completes the loading."""
         self.index, self._entries, self.is_loading = index, entries, False
         self.drop_past()
         self._tell()
 
     def unload(self) -> None:
-        """Drops the entries until ``take`` brings others."""
+        """Drops the entries, and marks the publisher as loading until ``take`` is called."""
         self._entries, self.is_loading = {}, True
         self.drop_past()
         self._tell()
@@ -187,7 +192,10 @@ class Publisher(_Watched):
         return None if index < self._ring_floor else self._ring[bisect_right(self._ring, index, key=_index) :]
 
     def catch_up(self, index: int) -> Sequence[EncodedDelta] | None:
-        """Like ``after``. But if the deltas are large or gone, returns a single one without the values that were overwritten."""
+        """Returns the deltas after ``index``, or None if the watcher needs a snapshot.
+
+        If the deltas are large or no longer in the ring, tries to return one merged delta that omits overwritten values.
+        """
         if self.is_loading:
             return None
         deltas = self.after(index)
@@ -239,7 +247,7 @@ class Publisher(_Watched):
                 del self.listings[form]
 
     def copy(self) -> Publisher:
-        """Returns a publisher with the same entries and the same past, but without watchers."""
+        """Returns a publisher with the same entries and the same recent deltas, but without watchers."""
         other = copy.copy(self)
         other._listeners, other.listings = {}, {}
         other._entries, other._encoded = self._entries.copy(), self._encoded.copy()
@@ -285,7 +293,10 @@ class Publisher(_Watched):
 
 
 class Audience(_Watched):
-    """The watchers with one visible set, which ``topic`` names. They pull from ``origin``, which they share with all that see the same."""
+    """The feed for the watchers whose tokens have the same *visible set* (the same read permissions), which ``topic`` identifies.
+
+    They pull from the publisher ``origin``, which is shared with every other audience that sees the same entries of this topic.
+    """
 
     def __init__(self, topic: Topic, origin: Publisher) -> None:
         super().__init__()
@@ -298,23 +309,23 @@ class Audience(_Watched):
         self._leave = origin.listen(self._tell)
 
     def can_continue(self, index: int) -> bool:
-        """Whether the deltas after ``index`` are right for a view that has reached this index elsewhere."""
+        """Whether the deltas after ``index`` are valid for a view that reached this index through another feed or server."""
         return index >= max(self.since, self.renamed_index)
 
     def catch_up(self, index: int) -> Sequence[EncodedDelta] | None:
-        """As ``Publisher.catch_up``, for a view that resumes."""
+        """Returns the deltas as ``Publisher.catch_up`` does, or None if a view cannot resume from ``index``."""
         return self.origin.catch_up(index) if self.can_continue(index) else None
 
     def after(self, index: int) -> Sequence[EncodedDelta] | None:
         return self.origin.after(index) if self.can_continue(index) else None
 
     def move(self, origin: Publisher) -> None:
-        """Continues with a copy of the present origin."""
+        """Switches to another publisher, which must be a copy of the current one."""
         self._leave()
         self.origin, self._leave = origin, origin.listen(self._tell)
 
     def begin_again(self, origin: Publisher) -> None:
-        """Continues with an origin whose past is not that of this audience."""
+        """Switches to a publisher whose earlier deltas do not apply to this audience."""
         self.move(origin)
         self.since = origin.index
         self._tell()

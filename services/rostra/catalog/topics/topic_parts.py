@@ -1,9 +1,11 @@
-"""The publishers of one topic: one for the whole of it, and one for each part that some tokens see (docs/design/access-control.md).
+"""Manages the publishers of one topic: one for the whole topic, and one for each *part* of it that restricted tokens may see.
 
-Visible sets that hide the same entries share a part. When a change brings an entry that only some of them may see, the part is divided
-before the change is published. Their watchers do not notice that.
+Tokens with the same read permissions have the same *visible set*, and their watchers form one ``Audience``. Audiences from which the same
+entries are hidden share a part (docs/design/access-control.md). When a change adds an entry that only some of them may see, the part is
+split before the change is published. Their watchers do not notice the split.
 
-The feeds of a large topic are loaded in steps, one feed after the other. Each waits with an empty publisher until it has its entries.
+A *feed* is an audience or the publisher of the whole topic. The feeds of a large topic are loaded in steps, one feed after the other. Each
+has an empty publisher until its entries are loaded.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from rostra.v1 import catalog_stream_pb2
 
 NO_ROOM: Final = "the server has no memory left for another part of a topic: too many tokens see different parts of the catalog"
 SILENT_RENAMES: Final = SOME_SESSIONS | {TopicKind.SESSIONS, TopicKind.CHECKS}
-"""A new name of a node or service changes who may see entries of these topics, but not their index."""
+"""The kinds of topics in which renaming a node or service changes the visibility of entries without raising the topic's index."""
 
 
 def encode_entry(entry: Entry) -> bytes:
@@ -37,8 +39,10 @@ def encode_entry(entry: Entry) -> bytes:
 
 
 class KeyPublisher(Publisher):
-    """Publishes a topic of keys without a copy of them: a snapshot is read from the state, while the state changes. ``read`` returns the
-    present entries in order; they must not follow later changes."""
+    """Publishes a topic of keys without holding a copy of them. Snapshots are read from the state.
+
+    ``read`` returns the current entries in order. Its iterator must be unaffected by later changes of the state.
+    """
 
     def __init__(self, topic: Topic, index: int, read: Callable[[], Iterator[Entry]], encode: Encode) -> None:
         super().__init__(topic, index, (), encode)
@@ -49,22 +53,27 @@ class KeyPublisher(Publisher):
         return Snapshot(self.index, map(self._encode, self._read()))
 
     def _keep(self, entry: Entry, data: bytes) -> None:
-        """Keeps nothing: the state has the entries."""
+        """Stores nothing, because the state has the entries."""
 
 
 class _Part(Struct, eq=False):
-    """What some visible sets see of a topic. ``members`` has a caller for each of them. ``hidden`` are the keys of the entries that they
-    may not see. There may be millions of hidden keys, so for a topic of keys ``rules`` says what they see instead."""
+    """The entries of a topic that one or more audiences may see."""
 
     publisher: Publisher
     hidden: set[str] = field(default_factory=set)
+    """The keys of the entries that the audiences may not see."""
     rules: Hashable = None
+    """For a topic of keys, identifies the permissions. It replaces ``hidden``, which could have millions of keys."""
     members: dict[Audience, Caller] = field(default_factory=dict)
+    """The audiences, each with one caller that represents its permissions."""
 
 
 class TopicParts:
-    """``state`` returns the present state. All its changes must have been published before a method ``open…`` is called. While
-    ``is_loading``, the caller must call ``load_step`` again and again, likewise."""
+    """The publishers of one topic. ``state`` returns the current catalog state.
+
+    While ``is_loading`` is true, the owner must call ``load_step`` repeatedly. All changes of the state must have been published before
+    each call of ``load_step``, ``open_whole`` or ``open_part``.
+    """
 
     __slots__ = ("_meanwhile", "_parts", "_state", "_steps", "_unloaded", "_whole", "topic")
 
@@ -76,9 +85,9 @@ class TopicParts:
         self._unloaded: dict[Feed, Caller | None] = {}
         """The feeds that wait for their entries, with a caller for each audience."""
         self._steps: Iterator[None] | None = None
-        """Loads the first of them."""
+        """The generator that loads the first feed of ``_unloaded``."""
         self._meanwhile: dict[str, Entry] = {}
-        """The entries that changed since these steps began."""
+        """The entries that changed since ``_steps`` started."""
 
     @property
     def is_loading(self) -> bool:
@@ -90,7 +99,7 @@ class TopicParts:
 
     @property
     def size(self) -> int:
-        """About how many bytes of memory the publishers take."""
+        """Returns the approximate memory of the publishers in bytes."""
         whole = 0 if self._whole is None else self._whole.size
         return whole + sum(part.publisher.size for part in self._parts) if self._parts else whole
 
@@ -104,7 +113,8 @@ class TopicParts:
         return self._whole
 
     def open_part(self, seen: Topic, caller: Caller, *, has_room: bool) -> Audience:
-        """Adds the visible set of a caller. Raises ``Busy`` if that needs another copy of entries, and there is no room for it."""
+        """Creates the audience for a caller's visible set. Raises ``Busy`` if it needs another copy of the entries and ``has_room`` is
+        false."""
         if is_large(self._state().store, self.topic):
             if not has_room:
                 raise Busy(NO_ROOM, retry_after_s=1.0)
@@ -129,7 +139,7 @@ class TopicParts:
         return audience
 
     def close(self, feed: Publisher | Audience) -> bool:
-        """Removes what a method ``open…`` returned. Returns whether it was the last."""
+        """Removes a feed that ``open_whole`` or ``open_part`` returned. Returns whether it was the last one."""
         if feed is next(iter(self._unloaded), None):
             self._stop_steps()
         if isinstance(feed, Publisher):
@@ -159,7 +169,7 @@ class TopicParts:
             else:
                 hidden.add(entry.key)
 
-        for entry in in_key_order(walk(state.store, state.topics, self.topic)):  # then each snapshot finds them sorted
+        for entry in in_key_order(walk(state.store, state.topics, self.topic)):  # sorted now, so that each later snapshot sorts quickly
             if entry is not None:
                 add(entry)
             yield
@@ -191,10 +201,12 @@ class TopicParts:
         self._steps, self._meanwhile = None, {}
 
     def publish(self, index: int, entries: Sequence[Entry], repeated: Collection[str] = ()) -> None:
-        """Publishes changed entries of a topic that is not of keys. ``repeated`` are the keys that changed more than once.
+        """Publishes the changed entries of a topic other than a topic of keys.
 
-        Such an entry may have been visible only between its changes, and a view may have got it from another server. A removal could
-        reveal a hidden name, so a part that omits the entry resumes no view from before this delta."""
+        ``repeated`` holds the keys that changed more than once. Such an entry may have been visible only between its changes, and a view
+        may have received it from another server. Sending a removal could reveal a hidden name. A part that omits the entry therefore
+        refuses to resume views from before this delta.
+        """
         if self._steps is not None:
             self._meanwhile.update((entry.key, entry) for entry in entries)
         if self._whole is not None and not self._whole.is_loading:
@@ -220,7 +232,7 @@ class TopicParts:
                 part.publisher.publish(index, visible)
 
     def publish_keys(self, index: int, keys: Collection[str] | None) -> None:
-        """Publishes the changed keys of a topic of keys. None: they are too many, and every watcher gets a snapshot."""
+        """Publishes the changed keys of a topic of keys. If ``keys`` is None, too many changed, and every watcher gets a snapshot."""
         callers: list[Caller | None] = [*(() if self._whole is None else (None,)), *(_first(part) for part in self._parts)]
         for publisher, caller in zip(self.publishers, callers, strict=True):
             if keys is None:
@@ -229,8 +241,11 @@ class TopicParts:
                 publisher.publish(index, changed_key_entries(self._state().store, self.topic, keys, index, _sees(caller)))
 
     def advance(self) -> None:
-        """Publishes an index that rose without a change, such as that of all sessions for a topic of some. So the topic has the same
-        index on every server, with and without a view."""
+        """Publishes an empty delta if the topic's index rose without a change of its entries.
+
+        For example, the topic of one session has the index of all sessions. This keeps the index the same on every server, with or without
+        a view.
+        """
         index = self._state().topics.of(self.topic)
         for publisher in self.publishers:
             if publisher.index < index:
@@ -256,17 +271,21 @@ class TopicParts:
             part.publisher.reset(index, (entry for entry in entries if entry.key not in part.hidden))
 
     def note_rename(self, index: int) -> None:
-        """Resumes no view with partial permissions from before this rename. Call it before the changes up to it are published."""
+        """Prevents restricted views from resuming at an index before this rename. Call it before the changes up to ``index`` are
+        published."""
         for audience in self._audiences():
             audience.renamed_index = index
 
     def judge_again(self, key: str) -> None:
-        """Follows a new name of the entry's node or service. Older servers do not raise the topic's index for that, so there can be no
-        delta. If the entry's visibility changes, the watchers of all parts get a snapshot."""
+        """Re-evaluates who may see an entry after its node or service was renamed.
+
+        Older servers do not raise the topic's index for a rename, so no delta is possible. If the entry's visibility changes, the watchers
+        of all parts get a snapshot.
+        """
         state = self._state()
         entry = topic_entry(state.store, self.topic, key, state.topics.of(self.topic))
         if self._whole is not None:
-            self._whole.listings.clear()  # they keep what each visible set has selected
+            self._whole.listings.clear()  # listings cache what each visible set has selected
         if self._steps is not None:
             self._meanwhile[key] = entry
         members = [(part, caller) for part in self._parts for caller in part.members.values()]
@@ -296,7 +315,7 @@ class TopicParts:
                 audience.begin_again(self._empty_publisher())
 
     def _divided(self, entries: Sequence[Entry]) -> Iterator[tuple[_Part, tuple[bool, ...]]]:
-        """Yields each part, and which of the entries it shows. First divides a part whose members do not agree on that."""
+        """Yields each part, and which of the entries it shows. First splits any part whose audiences differ in what they may see."""
         topic, store = self.topic, self._state().store
         for part in tuple(self._parts):
             groups: dict[tuple[bool, ...], dict[Audience, Caller]] = {}
@@ -313,7 +332,11 @@ class TopicParts:
             yield part, kept
 
     def _note_hidden(self, part: _Part) -> None:
-        """A topic of some sessions says nothing about hidden ones: it would tell that this session exists, or that this node has any."""
+        """Sets whether the part reports hidden entries.
+
+        The topic of one session or of one node's sessions never does, because that would reveal that the session exists, or that the node
+        has any.
+        """
         part.publisher.hides = bool(part.hidden) and self.topic.kind not in SOME_SESSIONS
 
     def _entries(self) -> list[Entry]:

@@ -1,4 +1,4 @@
-"""Estimates the memory of a view before anything is built or sent for it (``Subscribe.max_bytes``)."""
+"""Estimates how much memory a subscriber's view of a topic would need, before anything is built or sent (``Subscribe.max_bytes``)."""
 
 from __future__ import annotations
 
@@ -16,21 +16,23 @@ from rostra.errors import VIEW_LIMIT, NoRoomForView
 from rostra.views.limits import REFUSED_S
 
 SAMPLE: Final = 32
-"""Entries that stand for a topic."""
+"""The number of entries from which the size of a topic is extrapolated."""
 
 T = TypeVar("T")
 
 
 def check_view_fits(store: Store, topic: Topic, caller: Caller | None, max_bytes: int) -> None:
-    """Raises ``Busy`` if the view would need more than ``max_bytes``; 0: no limit."""
+    """Raises ``Busy`` if the view would need more than ``max_bytes``. 0 means no limit."""
     if max_bytes and estimate_view_bytes(store, normalized(topic), caller) > max_bytes:
         text = f"a copy of this part of the catalog needs more than {max_bytes} bytes ({VIEW_LIMIT})"
         raise NoRoomForView(text, retry_after_s=REFUSED_S)
 
 
 def estimate_view_bytes(store: Store, topic: Topic, caller: Caller | None) -> int:
-    """About how much the entries weigh that the caller may see; 0 for a topic that is not large. A few heavy entries do not count: the
-    hub finds out about them itself."""
+    """Returns the estimated memory of the entries that the caller may see, or 0 for a topic that is not large.
+
+    The median is used, so a few very large entries are ignored. The subscriber detects those itself.
+    """
     if not is_large(store, topic):
         return 0
     sample = _sample(store, topic)

@@ -1,4 +1,4 @@
-"""Finds the watched topics that a change of keys touches. Every prefix of a key is a topic, so only the watched ones are known here.
+"""Finds the watched topics that a change of keys affects. Every prefix of a key is a possible topic, so only watched ones are indexed.
 
 The cost depends on the length of the key and on the number of different lengths of watched prefixes, not on the number of watched topics.
 """
@@ -17,15 +17,15 @@ from rostra.common.model.keys import KeyValue, key_bytes, key_text
 from rostra.common.model.topics import KEY_KINDS, Topic, TopicKind, prefix_and_separator
 
 MAX_LISTED: Final = 1024
-"""Most keys of a removed prefix that are listed for a topic."""
+"""The maximum number of keys of a deleted prefix that are listed for one topic. Beyond it, the watchers get a snapshot."""
 
 
 class WatchedKeys:
-    """The watched topics of keys. All others are ignored."""
+    """The watched topics of keys. Other kinds of topics are ignored."""
 
     def __init__(self) -> None:
         self._topics: SortedDict[str, set[Topic]] = SortedDict()
-        """By their key or prefix."""
+        """The topics by their key or prefix."""
         self._lengths: Counter[int] = Counter()
         """How many watched prefixes have each length."""
 
@@ -51,7 +51,7 @@ class WatchedKeys:
                     del self._lengths[len(name)]
 
     def touched(self, changes: KeyChanges) -> dict[Topic, set[str] | None]:
-        """The watched topics that the changes touch, with the keys of the touched entries; None if these are too many."""
+        """Returns the watched topics that the changes affect, each with the affected keys, or with None if there are too many."""
         found: dict[Topic, set[str] | None] = {}
         if not self._topics:
             return found
@@ -64,19 +64,19 @@ class WatchedKeys:
         return found
 
     def _of(self, key: bytes) -> Iterator[Topic]:
-        """The watched topics that show the key."""
+        """Yields the watched topics that contain the key."""
         name = key_text(key)
         yield from self._topics.get(name, ())
         yield from self._parents(name)
 
     def _parents(self, name: str) -> Iterator[Topic]:
-        """The watched prefixes of the name that are shorter than it."""
+        """Yields the topics of the watched prefixes that are proper prefixes of the name."""
         for length in self._lengths:
             if length < len(name) and (topics := self._topics.get(name[:length])):
                 yield from (topic for topic in topics if topic.kind is not TopicKind.KEY)
 
     def overlapping(self, prefix: bytes) -> Iterator[Topic]:
-        """The watched topics that can show keys with the prefix."""
+        """Yields the watched topics that can contain keys with the prefix."""
         name, end = key_text(prefix), end_of_prefix(prefix)
         yield from self._parents(name)
         for text in self._topics.irange(name, None if end is None else key_text(end), inclusive=(True, False)):

@@ -1,13 +1,13 @@
 """Logins with the credentials of other systems (https://developer.hashicorp.com/consul/docs/security/acl/auth-methods).
 
-``settings``    the configuration of an auth method; ``addresses`` are the URLs that it may have
-``web_tokens``  verifies JSON Web Tokens, and takes names from their claims
-``keys``        public keys: given ones, and sets of keys; ``key_sets`` fetches these and keeps them fresh
-``kubernetes``  has the API server verify a token
-``oidc``        the login of a person in a browser; ``oidc_state`` is what the browser carries between its two requests
-                ``oidc_requests`` asks the provider, and ``oidc_errors`` reads its errors
-``fetch``       one HTTP request with narrow limits, and its redirects
-``verifiers``   one verifier for each auth method; ``jwt_verifier`` is that for web tokens
-``bindings``    from a verified identity to the links of a token
-``service``     all of this, for AclService
+``settings``       the configuration of an auth method; ``addresses`` validates its URLs
+``web_tokens``     verifies JSON Web Tokens, and extracts the identity from their claims
+``keys``           parses public keys and key sets; ``key_sets`` fetches key sets, and keeps them fresh
+``kubernetes``     has the API server verify a token
+``oidc``           the login of a person in a browser; ``oidc_state`` is what the browser carries between its two requests
+``oidc_requests``  sends requests to the provider; ``oidc_errors`` parses its errors
+``fetch``          one HTTP request with strict limits, including redirects
+``verifiers``      one verifier for each auth method; ``jwt_verifier`` is the one for web tokens
+``bindings``       maps a verified identity to the policies, roles and identities of a token
+``service``        combines all of this for AclService
 """

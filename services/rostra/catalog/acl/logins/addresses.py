@@ -1,4 +1,4 @@
-"""The URLs that servers may ask during a login. Pure."""
+"""Parses and validates the URLs that a server may request during a login. The module performs no I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _PRINTABLE: Final = re.compile(r"[!-~]+")
 
 
 class Target(NamedTuple):
-    """Where a request goes. ``path`` has the query."""
+    """The destination of a request. ``path`` includes the query."""
 
     host: str
     port: int
@@ -23,7 +23,7 @@ class Target(NamedTuple):
 
     @property
     def authority(self) -> str:
-        """The value of the header ``Host``."""
+        """The value of the ``Host`` header."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return host if self.port == (443 if self.is_tls else 80) else f"{host}:{self.port}"
 
@@ -34,7 +34,7 @@ class Target(NamedTuple):
 
     @property
     def shown(self) -> str:
-        """The URL for messages. Its query is left out, because it can have a secret."""
+        """The URL for messages. The query is omitted, because it can contain a secret."""
         return self.origin + self.path.partition("?")[0]
 
     @property
@@ -44,7 +44,7 @@ class Target(NamedTuple):
 
 
 def check_url(url: str) -> Target:
-    """The parts of a URL. Raises ``BadRequest`` if it is invalid."""
+    """Parses a URL. Raises ``BadRequest`` if it is invalid."""
     if len(url) > MAX_LENGTH or not _PRINTABLE.fullmatch(url):
         raise BadRequest(f"a URL has at most {MAX_LENGTH} printable ASCII characters, and no blanks")
     try:
@@ -62,7 +62,7 @@ def check_url(url: str) -> Target:
 
 
 def check_next(previous: Target, url: str) -> Target:
-    """The parts of a URL that the response of ``previous`` names. Raises ``BadRequest`` if it is invalid, or gives up encryption."""
+    """Parses a URL from the response of ``previous``. Raises ``BadRequest`` if it is invalid, or downgrades from HTTPS to HTTP."""
     target = check_url(url)
     if previous.is_tls and not target.is_tls:
         raise BadRequest(f"{previous.shown} leads to {target.shown}, which is not encrypted")

@@ -1,4 +1,7 @@
-"""From a verified identity and the binding rules of its auth method to the links of a token. Pure."""
+"""Applies an auth method's binding rules to a verified identity. The module performs no I/O.
+
+The result is the *links* of the new token: its policies, roles, and service and node identities.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from rostra.errors import PermissionDenied
 
 
 class Binder:
-    """Joins what the matching rules grant. ``is_registered`` says whether the catalog has a service or node with exactly this name."""
+    """Collects what the matching rules grant. ``is_registered`` returns whether the catalog has a service or node with this exact name."""
 
     def __init__(self, tables: AccessTables, identity: Identity, datacenter: str, is_registered: Callable[[str, str], bool]) -> None:
         self._tables = tables
@@ -28,7 +31,7 @@ class Binder:
         self._policies: list[Link] = []
         self._templated: list[TemplatedPolicy] = []
         self._unreadable: set[str] = set()
-        """Why claims in the selectors that did not match cannot be read."""
+        """Why claims could not be read, for the selectors that did not match. The reasons are added to a refusal."""
 
     def add(self, rule: BindingRule) -> None:
         """Adds what the rule grants, if its selector matches. Roles and policies that do not exist are left out, as in Consul. Raises
@@ -54,7 +57,7 @@ class Binder:
                 pass  # a type of a later version grants nothing
 
     def links(self) -> Token:
-        """A token without IDs that has all links. Raises ``PermissionDenied`` if there are none."""
+        """Returns a token with all granted links, but without IDs. Raises ``PermissionDenied`` if there are none."""
         if not (self._services or self._nodes or self._roles or self._policies or self._templated):
             raise PermissionDenied(": ".join(["Permission denied", *sorted(self._unreadable)]))
         return Token(
@@ -67,7 +70,7 @@ class Binder:
         )
 
     def token_name(self, method: AuthMethod) -> str:
-        """The name of the new token. It grants nothing, so a claim that cannot be read only leaves the token without one."""
+        """Returns the name for the new token. A name grants nothing, so an unreadable claim just results in an empty one."""
         try:
             return token_name(method, self._identity)
         except UnknownValue:
@@ -80,7 +83,7 @@ class Binder:
             raise PermissionDenied(f"cannot compute the bind name {template}: {error}") from None
 
     def _name(self, template: str, rule: BindingRule) -> str:
-        """The name of a service or node. Values are put into it in lower case, as in Consul, unless the catalog has the name as it is."""
+        """Returns the service or node name from a template. Values are lower-cased as in Consul, unless the catalog has the exact name."""
         name = self._fill(template)
         if not self._is_registered("node" if rule.bind_type == "node" or rule.bind_name == NODE else "service", name):
             name = self._fill(template, lower=True)

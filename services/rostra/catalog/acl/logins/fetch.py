@@ -1,4 +1,4 @@
-"""One HTTP request to a system that verifies credentials. It follows ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``."""
+"""Sends one HTTP request to a system that verifies credentials. It honours ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ from rostra.errors import BadRequest, Unavailable
 log = logging.getLogger("rostra.catalog")
 
 TIMEOUT_S: Final = 4.0
-"""For the whole request: look-up of the name, connection, answer, and redirects. A login makes up to two, and its client waits 10 s."""
+"""The limit for the whole request, including DNS and redirects. A login makes up to two requests, and its client waits 10 s."""
 MAX_BYTES: Final = 1 << 20
-"""Largest body of a response."""
+"""The maximum size of a response body."""
 MAX_REDIRECTS: Final = 10
 ACCEPT: Final = "application/json, application/jwk-set+json, */*;q=0.1"
 """Kubernetes serves its keys only as the second type (RFC 7517, section 8.5). The type of a response is not checked."""
 _REDIRECTS_WITH_BODY: Final = (307, 308)
 _PROXY_FAILURES: Final = (403, 407, 502, 503, 504)
-"""Without a tunnel, a proxy answers with these for a host that it cannot serve."""
+"""The statuses that a proxy returns, for plain HTTP, if it cannot reach a host."""
 
 
 class Page(Struct, frozen=True):
-    """The response of ``target``."""
+    """The HTTP response from ``target``."""
 
     target: Target
     status: int
@@ -53,7 +53,7 @@ class Page(Struct, frozen=True):
         return f"{self.status} {HTTPStatus(self.status).phrase}" if self.status in set(HTTPStatus) else str(self.status)
 
     def json(self) -> dict[str, Any]:
-        """The JSON object of a successful answer. Raises ``Unavailable`` for any other answer."""
+        """Returns the JSON object in a successful response. Raises ``Unavailable`` for any other response."""
         if not self.is_success:
             raise Unavailable(self.status_text)
         try:
@@ -72,11 +72,11 @@ async def fetch(
     body_type: str = "application/json",
     admit: Callable[[Target], None] = refuse_exposed,
 ) -> Page:
-    """The response to a GET, or with ``body`` to a POST, after redirects. Raises ``Unavailable``.
+    """Sends a GET, or a POST with ``body``, follows redirects, and returns the response. Raises ``Unavailable``.
 
-    ``authorities`` is PEM text of those that may sign the certificate; empty: those of the system. ``admit`` is called before each request,
-    and raises ``BadRequest`` to prevent it. ``token`` and ``body`` go only to the origin of ``target``. If the proxy cannot serve
-    the host, the request is made directly.
+    ``authorities`` has the trusted CAs in PEM; if it is empty, the system's are used. ``admit`` is called before each request, and raises
+    ``BadRequest`` to prevent it. ``token`` and ``body`` are sent only to the origin of ``target``. If the proxy cannot reach the host, the
+    request is sent directly.
     """
     through = ""
 
@@ -125,7 +125,7 @@ async def fetch(
 
 @lru_cache(maxsize=32)
 def _context(authorities: str) -> ssl.SSLContext:
-    """Takes up to 20 ms, so it runs in a thread."""
+    """Creates a TLS context. That takes up to 20 ms, so it is called in a thread."""
     return client_context(authorities=authorities)
 
 
@@ -142,7 +142,7 @@ async def _exchange(route: HttpRoute, target: Target, context: ssl.SSLContext | 
     response = Response(Tail(MAX_BYTES))
     try:
         await exchange(await route.open(context), request, response, limit=MAX_BYTES)
-    except ExchangeError:  # its text quotes the response, which the one who logs in may not see
+    except ExchangeError:  # its text quotes the response, which the person logging in must not see
         raise ExchangeError("the response is not HTTP, or the connection was closed too early") from None
     if response.tail.total > MAX_BYTES:
         raise ExchangeError(f"the response is longer than {MAX_BYTES} bytes")

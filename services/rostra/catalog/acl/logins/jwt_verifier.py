@@ -1,4 +1,4 @@
-"""Verifies the tokens of a ``jwt`` method, and the ID tokens of an ``oidc`` method, with given or fetched keys."""
+"""Verifies the tokens of a ``jwt`` method, and the ID tokens of an ``oidc`` method, with configured or fetched keys."""
 
 from __future__ import annotations
 
@@ -14,7 +14,11 @@ from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 
 class JwtVerifier:
-    """Verifies JSON Web Tokens. ``from_provider``: only the provider itself sends them, so each may cause a fetch of its keys."""
+    """Verifies JSON Web Tokens.
+
+    ``from_provider`` is true if the tokens come only from the provider itself. Each may then trigger a fetch of the keys, without a rate
+    limit.
+    """
 
     def __init__(self, settings: JwtSettings, clock: Callable[[], float], *, requires_https: bool, from_provider: bool = False) -> None:
         self._from_provider = from_provider
@@ -36,7 +40,7 @@ class JwtVerifier:
         return names_in(await self.claims(token), self._settings)
 
     async def claims(self, token: str) -> Claims:
-        """The claims of a valid token."""
+        """Validates the token, and returns its claims."""
         settings = self._settings
         claims = await self.signed_claims(token)
         if settings.discovery_url and claims.get("iss") != settings.discovery_url:
@@ -45,7 +49,7 @@ class JwtVerifier:
         return claims
 
     async def signed_claims(self, token: str) -> Claims:
-        """The claims of a token, of which only the signature is checked."""
+        """Returns the token's claims after checking only its signature."""
         key_id = key_id_of(token)
         if self._given:
             return await self._read(token, self._given)

@@ -1,4 +1,4 @@
-"""The keys that the provider of a ``jwt`` or ``oidc`` method publishes: fetched, kept, and fetched again at a limited rate."""
+"""Fetches and caches the public keys that the provider of a ``jwt`` or ``oidc`` method publishes, and refreshes them at a limited rate."""
 
 from __future__ import annotations
 
@@ -16,17 +16,20 @@ from rostra.errors import BadRequest, PermissionDenied, Unavailable
 log = logging.getLogger("rostra.catalog")
 
 FRESH_S: Final = 300.0
-"""Fetched keys are fetched again after this time, so that withdrawn ones lose their effect."""
+"""Keys are fetched again after this time, so that withdrawn ones stop working."""
 KEPT_S: Final = 3600.0
-"""How long fetched keys are used if they cannot be fetched again."""
+"""How long cached keys stay in use if they cannot be fetched again."""
 PAUSE_S: Final = 10.0
-"""Shortest time between two fetches for tokens that no known key has signed. Anybody can send such tokens."""
+"""The shortest time between two fetches caused by tokens that no known key has signed. Anybody can send such tokens."""
 NO_KEYS: Final = "the provider publishes no usable key, so nobody can log in: configure it to sign with a key pair, not with HS256"
 EXPOSED: Final = "keys of an auth method are fetched without encryption: anyone who can modify this traffic can log in"
 
 
 class FetchedKeys:
-    """``clock`` returns seconds. ``requires_https``: plain HTTP to other machines is refused, instead of logged."""
+    """The cached keys of one provider. ``clock`` returns seconds.
+
+    With ``requires_https``, plain HTTP to other machines is refused rather than only logged.
+    """
 
     def __init__(self, settings: JwtSettings, clock: Callable[[], float], *, requires_https: bool) -> None:
         self._settings = settings
@@ -38,16 +41,19 @@ class FetchedKeys:
         self._problem = ""
         self._renewal: asyncio.Task[None] | None = None
         self._exposed = ""
-        """The first origin that was asked without encryption."""
+        """The first origin that was contacted without encryption."""
 
     async def known(self, key_id: str) -> Sequence[Key]:
-        """The keys that can have signed a token. While one login fetches them again, the others use those that are known."""
+        """Returns the keys that may have signed a token with this key ID. While one login refreshes them, the others use the cached
+        ones."""
         await self._keep_fresh()
         return self._with_id(key_id)
 
     async def renewed(self, key_id: str, *, at_once: bool = False) -> Sequence[Key]:
-        """The same after another fetch, unless there has just been one and ``at_once`` is false. Raises ``Unavailable`` if no keys are
-        recent enough."""
+        """Fetches the keys again, and returns those that match the key ID. Raises ``Unavailable`` if no keys are recent enough.
+
+        The fetch is skipped if there has just been one, unless ``at_once`` is set.
+        """
         await self._fetch_again(at_once=at_once)
         return self._with_id(key_id)
 
@@ -61,7 +67,7 @@ class FetchedKeys:
         return f'the key "{key_id[:200]}" of the provider cannot be read: {reasons[key_id]}'
 
     async def description(self) -> dict[str, Any]:
-        """What the provider publishes about itself at its discovery URL. It is fetched with the keys."""
+        """Returns the provider's discovery document, which is fetched together with the keys."""
         await self._keep_fresh()
         return self._description
 
@@ -71,7 +77,7 @@ class FetchedKeys:
 
     async def _fetch_again(self, *, at_once: bool = False) -> None:
         if self._renewal is None and (at_once or abs(self._clock() - self._tried_at) > PAUSE_S):  # the clock can be set back
-            # A task of its own, which ends by the time limit of its requests. Otherwise a client could prevent each fetch by hanging up.
+            # A separate task, bounded by its request timeouts. Otherwise a client could prevent every fetch by disconnecting.
             self._renewal = asyncio.create_task(self._renew(), name="logins: fetch keys")
         if self._renewal is not None:
             await asyncio.shield(self._renewal)
@@ -100,7 +106,7 @@ class FetchedKeys:
             self._tried_at, self._renewal = self._clock(), None
 
     async def _discover(self, issuer: str) -> Target:
-        """Where the keys are (OpenID Connect Discovery 1.0, section 4)."""
+        """Fetches the discovery document, and returns the URL of the keys (OpenID Connect Discovery 1.0, section 4)."""
         try:
             target = check_url(f"{issuer.rstrip('/')}/.well-known/openid-configuration")
             page = await fetch(target, self._settings.authorities, admit=self._admit)

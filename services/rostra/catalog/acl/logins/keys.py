@@ -1,4 +1,4 @@
-"""Public keys that verify signatures: given as PEM text, or as a set of keys (RFC 7517). Pure."""
+"""Parses the public keys that verify JWT signatures, from PEM text or from a JWK Set (RFC 7517). The module performs no I/O."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from rostra.errors import BadRequest
 PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 
 _PUBLIC: Final = ("kty", "crv", "n", "e", "x", "y")
-"""The members of a JWK that are the public key (RFC 7518, section 6)."""
+"""The members of a JWK that make up the public key (RFC 7518, section 6)."""
 _KEY_TYPES: Final = ("RSA", "EC", "OKP")
 """The values of ``kty`` for a key pair."""
 _REASON_LENGTH: Final = 200
@@ -37,7 +37,7 @@ class Key(Struct, frozen=True):
 
     @property
     def algorithms(self) -> Sequence[str]:
-        """What signatures with this key may use (RFC 7518, section 3.1; RFC 8037)."""
+        """The signature algorithms that this key supports (RFC 7518, section 3.1; RFC 8037)."""
         match self.key:
             case RSAPublicKey():
                 return ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512") if self.key.key_size >= _RSA_BITS_MIN else ()
@@ -56,7 +56,7 @@ class KeySet(Struct, frozen=True):
 
 
 def read_public_key(text: str, place: str) -> Key:
-    """The public key in PEM text, also that of a certificate. ``place`` names it in the error."""
+    """Parses a public key, or a certificate's key, from PEM text. ``place`` names the setting in errors."""
     pem = text.encode()
     try:
         is_certificate = b"BEGIN CERTIFICATE-" in pem
@@ -70,7 +70,7 @@ def read_public_key(text: str, place: str) -> Key:
 
 
 def read_key_set(document: dict[str, Any]) -> KeySet:
-    """Reads a JWK Set. Slow for a large set. Secret keys are left out: anybody who can read the set has them."""
+    """Parses a JWK Set, which is slow for a large one. Secret keys are skipped, because anybody who can read the set has them."""
     entries = document.get("keys")
     found, unreadable = [], {}
     for entry in entries if isinstance(entries, list) else ():

@@ -1,5 +1,7 @@
-"""Has the API server of a Kubernetes cluster verify the tokens of its service accounts
-(https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/)."""
+"""Verifies Kubernetes service account tokens for the auth method ``kubernetes``, with the API server's TokenReview.
+
+See https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +25,13 @@ from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 MAX_FAILURES: Final = 200
 FAILURES_PER_S: Final = 50.0
-"""Failed reviews for one auth method, from all addresses together: so many at once, and then at this rate."""
+"""The rate limit for failed reviews per auth method, across all addresses, after a burst of ``MAX_FAILURES``."""
 MAX_REASON: Final = 500
-"""Most characters that are passed on of a text of the API server."""
+"""The most characters of an API server's message that are passed on."""
 
 
 class KubernetesVerifier:
-    """Has the API server of a Kubernetes cluster verify the tokens of its service accounts."""
+    """Verifies the tokens for one auth method by sending them to the API server."""
 
     _USER: Final = re.compile(r"system:serviceaccount:([^:]+):([^:]+)")
     _NAME: Final = "consul.hashicorp.com/service-name"
@@ -50,7 +52,7 @@ class KubernetesVerifier:
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S, "too many failed logins through this auth method")
 
     async def prepare(self) -> Sequence[str]:
-        """Asks nothing, as Consul: the API server may start later."""
+        """Does nothing, as in Consul, because the API server may start later."""
         return ()
 
     async def verify(self, token: str) -> Identity:
@@ -76,7 +78,7 @@ class KubernetesVerifier:
         }
 
     async def _review(self, token: str) -> Mapping[str, Any]:
-        """The user that the token belongs to."""
+        """Returns the user that the token belongs to."""
         review = {"kind": "TokenReview", "apiVersion": "authentication.k8s.io/v1", "spec": {"token": token}}
         page = await self._ask("/apis/authentication.k8s.io/v1/tokenreviews", json.encode(review))
         status = _object(self._content(page, token), "status")
@@ -98,13 +100,13 @@ class KubernetesVerifier:
             raise Unavailable(f"the API server of Kubernetes did not verify the login: {error}{reason}") from None
 
     def _shown(self, text: object, token: str) -> str:
-        """A text of the API server for the client and the log: one short line, without the credentials."""
+        """Returns a message of the API server as one short line without credentials, for the client and the log."""
         hidden = str(text).replace(self._settings.token, "<hidden>").replace(token, "<hidden>")
         return " ".join(hidden[:MAX_REASON].split())
 
 
 def _message(page: Page) -> str:
-    """The reason in a ``Status`` object, such as the right that the reviewer lacks. Empty for any other answer."""
+    """Returns the reason in a ``Status`` object, such as a permission that the reviewer lacks. Empty for any other response."""
     try:
         status = json.decode(page.body, type=dict[str, Any])
     except (DecodeError, UnicodeDecodeError, RecursionError):

@@ -24,8 +24,9 @@ log = logging.getLogger("rostra.catalog")
 
 MAX_CLAIM_NAMES: Final = 100
 MAX_SUBJECT: Final = 255
-"""Most characters of ``sub`` (section 2)."""
+"""The maximum length of ``sub`` (section 2)."""
 UNVERIFIED: Final = Unreadable("the provider has not verified the address (email_verified)")
+"""The value of the claim ``email`` for binding rules, if the provider says that it is unverified."""
 
 
 class Person(NamedTuple):
@@ -34,16 +35,16 @@ class Person(NamedTuple):
     identity: Identity
     """The claims for binding rules."""
     name: str
-    """The verified mail address, or else ``sub``."""
+    """The verified email address, or else ``sub``."""
     account: str
-    """As ``Token.account``."""
+    """The value for ``Token.account``: the provider's URL and ``sub``."""
     claim_names: Sequence[str]
     meta: Mapping[str, str]
-    """The client's free text."""
+    """The client's free-form metadata."""
 
 
 class OidcVerifier:
-    """``id_tokens`` verifies the ID tokens of the provider. ``clock`` returns seconds since 1970."""
+    """Performs the logins of one ``oidc`` method. ``id_tokens`` verifies the provider's ID tokens. ``clock`` returns Unix time."""
 
     def __init__(self, settings: OidcSettings, id_tokens: JwtVerifier, clock: Callable[[], float]) -> None:
         self._settings = settings
@@ -66,7 +67,7 @@ class OidcVerifier:
         raise PermissionDenied('an auth method of the type "oidc" takes no bearer token: use rostra login -type oidc')
 
     async def begin(self, method: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
-        """The address for the browser. ``method`` is the name of the auth method."""
+        """Returns the provider's authorization URL for the browser. ``method`` is the name of the auth method."""
         settings, derive, random = self._settings, self._key.derive, secrets.token_urlsafe(16)
         if redirect_uri not in settings.redirect_uris:
             raise BadRequest(f'RedirectURI "{redirect_uri[:200]}" is not in AllowedRedirectURIs of the auth method', field="RedirectURI")
@@ -88,7 +89,10 @@ class OidcVerifier:
         return f"{target.origin}{target.path}{'&' if '?' in target.path else '?'}{urlencode(query, quote_via=quote)}"
 
     async def finish(self, method: str, callback: OidcCallback) -> Person:
-        """Raises ``PermissionDenied``, and ``Unavailable`` if the provider fails. Only the provider knows whether the code was used."""
+        """Exchanges the callback's code for an ID token, and returns the person. Only the provider knows if the code was already used.
+
+        Raises ``PermissionDenied`` if the login is invalid, and ``Unavailable`` if the provider fails.
+        """
         state, deadline = self._key.read(callback.state, method, callback.client_nonce, self._clock()), new_deadline()
         if state.redirect_uri not in self._settings.redirect_uris:
             raise PermissionDenied("the redirect URI is no longer in AllowedRedirectURIs")
@@ -104,7 +108,7 @@ class OidcVerifier:
         return self._person(claims, state.meta)
 
     def _check_callback(self, callback: OidcCallback, *, announces_issuer: bool) -> None:
-        """Keeps the code of one provider from being sent to another (RFC 9207, section 2.4)."""
+        """Validates the callback, so that one provider's code is never sent to another (RFC 9207, section 2.4)."""
         issuer = self._settings.id_tokens.discovery_url
         if callback.iss and callback.iss != issuer:
             raise PermissionDenied(f'Iss is "{shown(callback.iss)}", but the login began with the provider "{issuer}"')
@@ -116,7 +120,7 @@ class OidcVerifier:
             raise PermissionDenied("Code is missing")
 
     def _check_id_token(self, claims: Claims, state: State) -> None:
-        """What section 3.1.3.7 asks besides the checks of every JWT. ``BoundAudiences`` does not replace the client ID."""
+        """Performs the checks that section 3.1.3.7 adds to those for every JWT. ``BoundAudiences`` does not replace the client ID."""
         client_id, audience = self._settings.client_id, claims["aud"]
         if client_id not in (audience if isinstance(audience, list) else [audience]) or claims.get("azp", client_id) != client_id:
             raise PermissionDenied("error validating claims: the ID token is for another client (aud, azp)")
@@ -128,8 +132,11 @@ class OidcVerifier:
             raise PermissionDenied(f"error validating claims: sub has a control character, or more than {MAX_SUBJECT} characters")
 
     async def _with_user_info(self, claims: Claims, access_token: str, deadline: float) -> Claims:
-        """Adds the claims of UserInfo (section 5.3), if some are needed. After a refusal they are unreadable, because an absent claim
-        matches ``not in``. An outage ends a login that lacks mapped claims, because its token could lack permissions for hours."""
+        """Returns the claims, plus those from UserInfo (section 5.3) if any are needed.
+
+        If UserInfo is refused, the missing claims become unreadable rather than absent, because an absent claim matches ``not in``. If it
+        is down, a login that lacks mapped claims fails, because its token could otherwise lack permissions for hours.
+        """
         own = {name: value for name, value in claims.items() if value is not None}
         lacking = lacking_claims(own, self._settings.id_tokens)
         if not lacking and ("email" not in own or "email_verified" in own):
@@ -143,14 +150,17 @@ class OidcVerifier:
             return dict.fromkeys(lacking, Unreadable(str(error))) | own
         if info.get("sub") != own["sub"]:
             raise PermissionDenied("error validating claims: UserInfo is about another person (sub)")
-        if info.get("email") != own.get("email"):  # email_verified is only about the address beside it
+        if info.get("email") != own.get("email"):  # email_verified applies only to the address from the same source
             without_address = info if "email" in own else own
             without_address.pop("email_verified", None)
         return info | own
 
     def _person(self, claims: Claims, meta: Mapping[str, str]) -> Person:
-        """Only a verified address names a person (section 5.7). Rules and an explicit format also see one without ``email_verified``,
-        which many providers never send. Some send it as a text."""
+        """Builds the person from the claims. Only a verified email address becomes the name (section 5.7).
+
+        Binding rules and an explicit name format also see an address without ``email_verified``, which many providers never send. Some send
+        it as a string.
+        """
         settings, verified, email = self._settings.id_tokens, claims.get("email_verified"), claims.get("email")
         is_verified = str(verified).lower() == "true"
         is_readable = is_verified or verified is None or not email

@@ -1,4 +1,4 @@
-"""Reads the error in a provider's response (RFC 6749, section 5.2, and RFC 6750, section 3). Pure."""
+"""Extracts the error from an OIDC provider's response, for safe display (RFC 6749, section 5.2, and RFC 6750, section 3). No I/O."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from rostra.errors import Unavailable
 
 MAX_TEXT: Final = 300
 SECRET_PART: Final = 8
-"""A text is not shown if it repeats so many characters of a secret."""
+"""A text is not shown if it repeats this many consecutive characters of a secret."""
 _PARAMETER: Final = re.compile(r'\b(error|error_description)="([^"]*)"')
 
 
 class Refusal(NamedTuple):
-    """``text`` has the status, the code and the description, and may be shown to anybody."""
+    """A provider's error. ``text`` has the status, the code and the description, and may be shown to anybody."""
 
     code: str
     text: str
 
 
 def refusal_in(page: Page, *secrets: str) -> Refusal:
-    """Reads the error at any status. ``secrets`` are those of the request, which some providers repeat."""
+    """Returns the error in a response with any status. ``secrets`` are the request's secrets, which some providers echo."""
     try:
         fields = replace(page, status=200).json()
     except Unavailable:

@@ -1,4 +1,4 @@
-"""The requests of a server to a provider of OpenID Connect: the code for tokens, and the access token for UserInfo."""
+"""Sends a server's requests to an OpenID Connect provider: exchanges the code for tokens, and the access token for UserInfo."""
 
 from __future__ import annotations
 
@@ -19,35 +19,35 @@ from rostra.catalog.acl.logins.web_tokens import Claims, audiences_in
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 TIMEOUT_S: Final = 8.0
-"""For all requests to the provider in one step of a login. The client waits 10 s."""
+"""The time limit for all requests to the provider in one step of a login. The client waits 10 s."""
 FORM: Final = "application/x-www-form-urlencoded"
 BASIC: Final = "client_secret_basic"
 POST: Final = "client_secret_post"
 WRONG_CODE: Final = ("invalid_grant", "invalid_code")
-"""The second is Glewlwyd's."""
+"""The error codes for a bad authorization code. The second is used by the provider Glewlwyd."""
 WRONG_CLIENT: Final = ("invalid_client", "unauthorized_client")
 LASTING: Final = frozenset(range(400, 500)) - {408, 429}
-"""The statuses that the same request would get again."""
+"""The statuses for which a retry would not help."""
 _JWT: Final = re.compile(rb"[\w=-]+\.[\w=.-]+")
 
 
 class UserInfoRefused(Unavailable):
-    """The provider does not give UserInfo for its access token, as AD FS does not."""
+    """The provider refuses to return UserInfo for its own access token, as AD FS does."""
 
 
 class ProviderRequests:
-    """Each ``deadline`` is one of ``new_deadline``. ``Unavailable`` names the provider and the request."""
+    """The client for one provider. Each ``deadline`` comes from ``new_deadline``. Errors name the provider and the request."""
 
     def __init__(self, settings: OidcSettings, id_tokens: JwtVerifier) -> None:
         self._settings = settings
         self._id_tokens = id_tokens
         self._issuer = settings.id_tokens.discovery_url
         self._last_way = ""
-        """The way to send the secret that the provider has last accepted."""
+        """The client authentication method that the provider last accepted."""
 
     @asynccontextmanager
     async def asking(self, request: str, deadline: float) -> AsyncIterator[None]:
-        """Limits the time of a request, and names it in its errors."""
+        """Limits a request to the deadline, and adds its name to its errors."""
         failed = f"the {request} request to the provider {self._issuer} failed"
         try:
             async with asyncio.timeout_at(deadline):
@@ -70,8 +70,11 @@ class ProviderRequests:
         return target
 
     async def tokens(self, form: Mapping[str, str], deadline: float) -> dict[str, Any]:
-        """Exchanges a code (RFC 6749, section 4.1.3). Tries both ways to send the secret (section 2.3.1), because a provider lists those
-        of all its clients, and each client is registered for one."""
+        """Exchanges an authorization code for tokens (RFC 6749, section 4.1.3).
+
+        Tries both ways to send the client secret (section 2.3.1), because a provider lists those of all its clients, but accepts only one
+        from each.
+        """
         listed = (await self.description(deadline)).get("token_endpoint_auth_methods_supported")
         first = self._last_way or (POST if isinstance(listed, list) and BASIC not in listed else BASIC)
         client_id, secret, authorities = self._settings.client_id, self._settings.client_secret, self._settings.id_tokens.authorities
@@ -88,7 +91,7 @@ class ProviderRequests:
                 refusal = refusal_in(page, secret, basic, form["code_verifier"])
                 responses.append(f"{refusal.text} ({way})")
                 if refusal.code in WRONG_CODE:
-                    self._last_way = way  # if the other way has used up the code, the next login works
+                    self._last_way = way  # if the other method has used up the code, at least the next login works
                     problem = "the provider refuses the Code: it is wrong, was used before, or has expired"
                     raise PermissionDenied(f"{problem}: token request: {'; '.join(responses)}")
                 if page.status not in LASTING and refusal.code not in WRONG_CLIENT:

@@ -1,7 +1,7 @@
-"""The parameter ``state`` of a login in a browser. Pure.
+"""Signs and verifies the ``state`` parameter of an OIDC login. The module performs no I/O.
 
-Strangers can begin a login, and another server can finish it. So nothing is stored: the state has all that the second request needs. It is
-signed with a key that is derived from the client secret, which all servers have.
+Unauthenticated callers can start a login, and another server may finish it. Nothing is therefore stored: the state carries everything that
+the second request needs. It is signed with a key derived from the client secret, which all servers have.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ VALID_S: Final = 600
 
 
 class State(Struct, frozen=True, array_like=True):
-    """``ends_s`` is in seconds since 1970. ``client`` is a hash of the client's nonce."""
+    """The content of the parameter. ``ends_s`` is its expiry in Unix time, and ``client`` is a hash of the client's nonce."""
 
     method: str
     redirect_uri: str
@@ -36,7 +36,7 @@ class StateKey:
         self._key = hmac.digest(client_secret.encode(), b"rostra oidc state", "sha256")
 
     def derive(self, purpose: str, text: str) -> str:
-        """43 characters that only the holders of the key can compute."""
+        """Returns 43 characters, derived from ``purpose`` and ``text``, that only holders of the key can compute."""
         return base64url(hmac.digest(self._key, f"{purpose}:{text}".encode(), "sha256"))
 
     def sign(self, state: State) -> str:
@@ -44,7 +44,7 @@ class StateKey:
         return f"{content}.{self.derive('state', content)}"
 
     def read(self, text: str, method: str, client_nonce: str, now_s: float) -> State:
-        """Raises ``PermissionDenied`` unless this client has begun the login with this method, and it has not ended."""
+        """Returns the state. Raises ``PermissionDenied`` unless this client started the login with this method, and it has not expired."""
         content, _, signature = text.partition(".")
         if not hmac.compare_digest(signature.encode(), self.derive("state", content).encode()):
             raise PermissionDenied("State is not one of this auth method, or its client secret has changed: log in again")
@@ -59,5 +59,5 @@ class StateKey:
 
 
 def base64url(data: bytes) -> str:
-    """Without padding (RFC 7636, appendix A)."""
+    """Encodes as base64url without padding (RFC 7636, appendix A)."""
     return urlsafe_b64encode(data).decode().rstrip("=")

@@ -1,4 +1,4 @@
-"""What AclService does for auth methods and logins."""
+"""Performs logins for AclService: verifies credentials with an auth method, and applies its binding rules."""
 
 from __future__ import annotations
 
@@ -24,14 +24,16 @@ log = logging.getLogger("rostra.catalog")
 
 MAX_FAILURES: Final = 100
 FAILURES_PER_S: Final = 20.0
-"""Failed logins from one address: so many at once, and then at this rate. It can be an agent, which limits each of its clients itself."""
+"""The rate limit for failed logins from one address, after a burst of ``MAX_FAILURES``. An agent also limits each of its clients."""
 OIDC_TTL_NS: Final = 8 * 3600 * 10**9
-"""How long the token of a person is valid without ``MaxTokenTTL``: a working day. People rarely log out."""
+"""How long a person's token is valid without ``MaxTokenTTL``: a working day. People rarely log out."""
 
 
 class Logins:
-    """Verifies credentials, and finds out what their owner gets. ``clock`` returns seconds since 1970. ``requires_https``: keys are
-    not fetched by plain HTTP from other machines."""
+    """Verifies credentials, and determines what their owner is granted. ``clock`` returns Unix time.
+
+    With ``requires_https``, keys are not fetched over plain HTTP from other machines.
+    """
 
     def __init__(self, driver: CatalogDriver, datacenter: str, clock: Callable[[], float], *, requires_https: bool = False) -> None:
         self._driver = driver
@@ -40,7 +42,7 @@ class Logins:
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
 
     async def check(self, method: AuthMethod) -> Sequence[str]:
-        """Checks an auth method before it is written, also with the systems that it names. Returns warnings."""
+        """Validates an auth method before it is written, including against the systems that it names. Returns warnings."""
         warnings = await self._verifiers.of(method).prepare()
         if method.max_token_ttl_ns or method.type == "oidc":
             return warnings
@@ -50,21 +52,23 @@ class Logins:
         ]
 
     async def verify(self, name: str, credentials: str, source: str) -> tuple[AuthMethod, Token]:
-        """The auth method, and the links and the name of the new token. ``source`` is the address of the client; empty: not limited. Raises
-        ``PermissionDenied`` for every failed verification."""
+        """Verifies the credentials, and returns the auth method and a token template with the granted links and the name.
+
+        ``source`` is the client's address for rate limiting, or empty for no limit. Every failed verification raises ``PermissionDenied``.
+        """
         credentials = "".join(credentials.split())  # as read from a file: a JWT has no white space of its own
         async with self._attempt(name, credentials, source) as method:
             return method, await self._bind(method, await self._verifiers.of(method).verify(credentials))
 
     async def begin(self, name: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
-        """The address at which a person logs in with the provider of an ``oidc`` method."""
+        """Returns the URL at which a person logs in with the provider of an ``oidc`` method."""
         method = self._method(name)
         url = await self._oidc(method).begin(method.name, redirect_uri, client_nonce, meta)
         metrics.OIDC_BEGUN.labels(method.name).inc()
         return url
 
     async def finish(self, name: str, callback: OidcCallback, source: str) -> tuple[AuthMethod, Token, Mapping[str, str]]:
-        """``verify`` for the response of the provider. Also returns the ``meta`` of ``begin``."""
+        """Like ``verify``, but for the provider's callback. Also returns the ``meta`` with which the login was started."""
         async with self._attempt(name, callback, source) as method:
             try:
                 person = await self._oidc(method).finish(method.name, callback)
@@ -82,7 +86,7 @@ class Logins:
 
     @asynccontextmanager
     async def _attempt(self, name: str, credentials: Hashable, source: str) -> AsyncIterator[AuthMethod]:
-        """Surrounds a verification: limits the failures, and counts the outcome."""
+        """Wraps a verification: rate-limits failures, and counts the outcome."""
         async with self._failures.attempt(source, (name, credentials)) if source else nullcontext():
             method, outcome = self._method(name), "failed"
             try:
@@ -101,20 +105,20 @@ class Logins:
         return method
 
     def _oidc(self, method: AuthMethod) -> OidcVerifier:
-        """A method of another type looks like an unknown one, because strangers may not learn its name."""
+        """Returns the method's OIDC verifier. Another type is reported as unknown, so that anonymous callers cannot learn method names."""
         if method.type != "oidc" or not isinstance(verifier := self._verifiers.of(method), OidcVerifier):
             raise UnknownToken()
         return verifier
 
     async def _bind(self, method: AuthMethod, identity: Identity) -> Token:
-        """What the binding rules of the method give to the identity."""
+        """Returns a token template with what the method's binding rules grant to the identity."""
         access = self._driver.state.store.access
         binder = Binder(access, identity, self._datacenter, self._is_registered)
         rules = [rule for rule in access.binding_rules if rule.auth_method.lower() == method.name.lower()]
         async for rule in in_slices(rules):
             try:
                 binder.add(rule)
-            except BadRequest as error:  # another version has accepted it; rules only add permissions, so the others still count
+            except BadRequest as error:  # another version accepted it; rules only add permissions, so the others still count
                 log.warning("binding rule ignored: its selector is invalid", extra={"rule": rule.id, "error": str(error)})
         if self._method(method.name).config != method.config:
             raise Unavailable("the auth method has changed during the login: try again")

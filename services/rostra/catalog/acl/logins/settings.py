@@ -1,6 +1,6 @@
-"""Reads the configuration of an auth method. The texts are those of Consul 1.8.7. Pure.
+"""Parses and validates the configuration of an auth method. Error messages match those of Consul 1.8.7. The module performs no I/O.
 
-Durations may be text like "10s". Consul takes only nanoseconds, so that a plain ``10`` means nearly nothing.
+Durations may be strings like "10s". Numbers are nanoseconds, which is all that Consul accepts, so a plain ``10`` is almost zero.
 """
 
 from __future__ import annotations
@@ -16,10 +16,11 @@ from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512")
-"""What ``JWTSupportedAlgs`` may have. Without it, EdDSA is accepted too. Consul 1.8.7 ignores it for given keys; here it always counts."""
+"""The values allowed in ``JWTSupportedAlgs``. If it is unset, EdDSA is accepted too. Unlike in Consul 1.8.7, it also applies to static
+keys."""
 EDDSA: Final = "EdDSA"
 MAX_KEYS: Final = 256
-"""Most public keys that one login tries: the given ones, or those of a fetched set that fit the key ID of the token."""
+"""The most public keys that one login tries: the configured ones, or those of a fetched set that match the token's key ID."""
 
 
 class JwtSettings(Struct, frozen=True, kw_only=True):
@@ -29,12 +30,12 @@ class JwtSettings(Struct, frozen=True, kw_only=True):
     keys_url: str = ""
     discovery_url: str = ""
     authorities: str = ""
-    """PEM text of the authorities for the URL. Empty: those of the system."""
+    """The trusted CAs for the URL, in PEM. If empty, the system's are used."""
     algorithms: Sequence[str] = (*ALGORITHMS, EDDSA)
     issuer: str = ""
     audiences: Sequence[str] = ()
     claims: Mapping[str, str] = {}
-    """Claim to the name that rules know it by."""
+    """Maps each claim to its name in binding rules."""
     list_claims: Mapping[str, str] = {}
     expiration_leeway_s: float = 150.0
     not_before_leeway_s: float = 150.0
@@ -42,7 +43,7 @@ class JwtSettings(Struct, frozen=True, kw_only=True):
 
 
 class KubernetesSettings(Struct, frozen=True, kw_only=True):
-    """Settings of the type ``kubernetes``. ``token`` is that of the service account with which rostra asks the API server."""
+    """Settings of the type ``kubernetes``. ``token`` belongs to the service account with which rostra calls the API server."""
 
     host: str
     authorities: str
@@ -50,7 +51,7 @@ class KubernetesSettings(Struct, frozen=True, kw_only=True):
 
 
 class OidcSettings(Struct, frozen=True, kw_only=True):
-    """Settings of the type ``oidc``. ``id_tokens`` has the provider, and says how its ID tokens are verified."""
+    """Settings of the type ``oidc``. ``id_tokens`` names the provider, and says how its ID tokens are verified."""
 
     id_tokens: JwtSettings
     client_id: str
@@ -62,7 +63,7 @@ class OidcSettings(Struct, frozen=True, kw_only=True):
 
 
 def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
-    """The settings in the configuration of a ``jwt`` method. Its keys and their presence were checked by ``access_rules``."""
+    """Parses the configuration of a ``jwt`` method. ``access_rules`` has already checked which keys are present."""
     for authority, url in (("JWKSCACert", "JWKSURL"), ("OIDCDiscoveryCACert", "OIDCDiscoveryURL")):
         if config.get(authority) and not config.get(url):
             raise _refuse(authority, f"'{authority}' should not be set unless '{url}' is set")
@@ -90,7 +91,7 @@ def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
 
 
 def read_oidc_settings(config: Mapping[str, Any]) -> OidcSettings:
-    """The settings in the configuration of an ``oidc`` method."""
+    """Parses the configuration of an ``oidc`` method."""
     id_tokens, client_id, redirect_uris = read_jwt_settings(config), _text(config, "OIDCClientID"), _texts(config, "AllowedRedirectURIs")
     _check(id_tokens.discovery_url, "OIDCDiscoveryURL", has_secrets=True)
     if not config.get("OIDCClientSecret"):  # a restored method was never checked, and anybody could sign its states
@@ -109,7 +110,7 @@ def read_oidc_settings(config: Mapping[str, Any]) -> OidcSettings:
 
 
 def read_kubernetes_settings(config: Mapping[str, Any]) -> KubernetesSettings:
-    """The settings in the configuration of a ``kubernetes`` method. A host without a scheme is asked by HTTPS."""
+    """Parses the configuration of a ``kubernetes`` method. A host without a scheme uses HTTPS."""
     host = _text(config, "Host")
     host = (host if "://" in host else f"https://{host}").rstrip("/")
     _check(host, "Host", has_secrets=True)
@@ -145,7 +146,7 @@ def _flag(config: Mapping[str, Any], name: str) -> bool:
 
 
 def _texts(config: Mapping[str, Any], name: str) -> Sequence[str]:
-    """A list of texts. A single text counts as a list of one."""
+    """Returns a list of strings. A single string counts as a list of one."""
     value = config.get(name) or []
     values = [value] if isinstance(value, str) else value
     if not isinstance(values, list) or not all(isinstance(each, str) for each in values):
@@ -166,7 +167,7 @@ def _mappings(config: Mapping[str, Any], name: str) -> Mapping[str, str]:
 
 
 def _leeway(config: Mapping[str, Any], name: str, default_s: float) -> float:
-    """Seconds of a duration, or of a number of nanoseconds. 0 means the default, a negative one none."""
+    """Returns a leeway in seconds, given as a duration or in nanoseconds. Zero means the default, and a negative value no leeway."""
     value = config.get(name) or 0
     if isinstance(value, str):
         try:

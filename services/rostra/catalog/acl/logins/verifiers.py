@@ -1,4 +1,4 @@
-"""One verifier for each auth method. It asks other systems, so it is never used while the log is applied."""
+"""Creates and caches a verifier for each auth method. Verifiers call other systems, so they are never used while applying the log."""
 
 from __future__ import annotations
 
@@ -21,16 +21,17 @@ class Verifier(Protocol):
     """Verifies the credentials for one auth method."""
 
     async def prepare(self) -> Sequence[str]:
-        """Checks what only other systems can tell, when the method is written. Returns warnings. Raises ``BadRequest``."""
+        """Validates the method against the other system when it is written. Returns warnings. Raises ``BadRequest``."""
         ...
 
     async def verify(self, token: str) -> Identity:
-        """The identity that the token proves. Raises ``PermissionDenied``, and ``Unavailable`` if another system does not answer."""
+        """Returns the identity that the token proves. Raises ``PermissionDenied``, or ``Unavailable`` if the other system does not
+        respond."""
         ...
 
 
 class Verifiers:
-    """Keeps the verifiers used last, with the keys that they have fetched. ``clock`` returns seconds since 1970."""
+    """An LRU cache of verifiers, which hold the keys that they have fetched. ``clock`` returns Unix time."""
 
     def __init__(self, clock: Callable[[], float], *, requires_https: bool = False) -> None:
         self._requires_https = requires_https
@@ -38,7 +39,7 @@ class Verifiers:
         self._kept: OrderedDict[tuple[str, str], Verifier] = OrderedDict()
 
     def of(self, method: AuthMethod) -> Verifier:
-        """The verifier for the settings of the method. Raises ``BadRequest`` if they are invalid."""
+        """Returns the verifier for the method's settings. Raises ``BadRequest`` if they are invalid."""
         key = (method.type, method.config)
         if key not in self._kept:
             config = config_of(method)

@@ -1,7 +1,7 @@
-"""Verifies JSON Web Tokens (RFC 7519), and takes from their claims what binding rules ask about. Pure.
+"""Verifies JSON Web Tokens (RFC 7519), and extracts the claims that binding rules use. The module performs no I/O.
 
-How long a token is valid follows Consul 1.8.7, also where claims are missing. Every refusal is a ``PermissionDenied``. Any
-other error is a defect of rostra or of a library, and says nothing about the token.
+A token's validity period is computed as in Consul 1.8.7, also when claims are missing. Every refusal is a ``PermissionDenied``. Any other
+error is a bug in rostra or a library, and says nothing about the token.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from rostra.common.filters.selectors import UnknownValue
 from rostra.errors import PermissionDenied
 
 MAX_LENGTH: Final = 262_144
-"""Most characters of a token: enough for 1,000 groups with names of 190 characters."""
+"""The maximum length of a token: enough for 1,000 groups with names of 190 characters."""
 LONGEST_S: Final = 2**53
-"""Larger times are no times."""
+"""Larger values are not valid times."""
 NO_KEY: Final = "no known key successfully validated the token signature"
 _INDEX: Final = re.compile(r"0|[1-9][0-9]{0,17}")
 _KNOWN_ALGORITHMS: Final = (*ALGORITHMS, EDDSA, "HS256", "HS384", "HS512")
@@ -39,7 +39,7 @@ class Unreadable(Struct, frozen=True):
 
 
 def key_id_of(token: str) -> str:
-    """The ID of the key that is said to have signed the token; empty if it names none. Raises ``PermissionDenied`` if it is no token."""
+    """Returns the key ID in the token's unverified header, or an empty string. Raises ``PermissionDenied`` for a malformed token."""
     if not token:
         raise PermissionDenied("missing jwt")
     if len(token) > MAX_LENGTH:
@@ -49,7 +49,7 @@ def key_id_of(token: str) -> str:
 
 
 def read_claims(token: str, keys: Sequence[Key], algorithms: Sequence[str], unreadable: str = "") -> Claims:
-    """The claims, if one of the keys has signed them. ``unreadable`` is the error to report if the token's own key could not be loaded."""
+    """Returns the claims if one of the keys signed them. ``unreadable`` is the error to report if the token's key could not be loaded."""
     with _parsing():
         used = jwt.get_unverified_header(token).get("alg", "")
     if used not in algorithms:
@@ -74,12 +74,12 @@ def check_claims(claims: Claims, settings: JwtSettings, now_s: float, *, needs_e
 
 
 def names_in(claims: Claims, settings: JwtSettings) -> Identity:
-    """The identity, as ``rostra.common.filters.logins`` describes it."""
+    """Returns the mapped claims as an identity, in the form that ``rostra.common.filters.logins`` describes."""
     return {"value": _mapped(claims, settings.claims, _text), "list": _mapped(claims, settings.list_claims, _texts)}
 
 
 def lacking_claims(claims: Claims, settings: JwtSettings) -> list[str]:
-    """The names of the absent claims that are mapped, whole or in part."""
+    """Returns the names of the top-level claims that a mapping refers to, but that are absent."""
     return sorted({name for path in (*settings.claims, *settings.list_claims) if claims.get(name := _parts(path)[0]) is None})
 
 
@@ -116,7 +116,7 @@ def _refuse(problem: str) -> PermissionDenied:
 
 
 def _check_times(claims: Claims, settings: JwtSettings, now_s: float, needs_expiration: bool) -> None:
-    """A missing expiration or beginning is estimated from the other times, with a leeway."""
+    """Checks the validity period. A missing ``exp`` or ``nbf`` is estimated from the other times, with a leeway."""
     expires, begins, issued = (_time(claims, name) for name in ("exp", "nbf", "iat"))
     if not (expires or begins or issued):
         raise PermissionDenied("no issue time, notbefore, or expiration time encoded in token")
@@ -164,10 +164,10 @@ def _mapped(claims: Claims, names: Mapping[str, str], convert: Callable[[Any, st
 
 
 def _find(claims: Claims, path: str) -> Any:
-    """A claim by name, or by a pointer like ``/a/0/b`` (RFC 6901). None if it is absent or null.
+    """Returns a claim by name, or by a pointer like ``/a/0/b`` (RFC 6901). Returns None if it is absent or null.
 
-    Raises ``UnknownValue`` if the claims have another shape than the pointer expects. In Consul, such a claim is absent. Then the selector
-    ``value.first != guest`` for ``/groups/0`` admits a token with ``"groups": "guest"``.
+    Raises ``UnknownValue`` if the claims have another shape than the pointer expects. Consul treats such a claim as absent, so that its
+    selector ``value.first != guest`` for ``/groups/0`` would admit a token with ``"groups": "guest"``.
     """
     parts = _parts(path)
     if isinstance(top := claims.get(parts[0]), Unreadable):
@@ -196,7 +196,7 @@ def _parts(path: str) -> list[str]:
 
 
 def _text(value: Any, claim: str) -> str:
-    """Numbers lose their fraction, as in Consul."""
+    """Converts a claim to a string. Numbers lose their fraction, as in Consul."""
     match value:
         case str():
             return value
@@ -210,7 +210,7 @@ def _text(value: Any, claim: str) -> str:
 
 
 def _texts(value: Any, claim: str) -> tuple[str, ...]:
-    """A single value counts as a list of one. Empty texts are left out, as in Consul."""
+    """Converts a claim to a list of strings. A single value counts as a list of one. Empty strings are omitted, as in Consul."""
     if isinstance(value, dict):
         raise PermissionDenied(f'"{claim}" list claim could not be converted to string list')
     values = value if isinstance(value, list) else [value]
