@@ -1,7 +1,7 @@
 """The command line: Consul's commands over the HTTP API, and the entry point of the agent and its roles.
 
 ``entry``       the ``rostra`` command; ``image`` is the entry point of the container image
-``main``        the table of commands; ``suggestions`` corrects an unknown one, and ``described`` lists them for ``completions``
+``main``        the table of commands; ``suggestions`` corrects an unknown one, and ``described`` lists all for ``completions``
 ``commands``    one module for each command, imported only when it runs
 ``flags``       parses flags; ``files`` and ``definitions`` read the files that they name
 ``http_api``    the HTTP client, on top of ``http_wire``; ``console_data`` reads the data of the web console

@@ -1,4 +1,4 @@
-"""What ``rostra explain`` and ``rostra changes`` read: the data of the web console, ``/v1/console``, and its times in words."""
+"""Reads the web console's API (``/v1/console``) for ``rostra explain`` and ``rostra changes``, and parses and formats its times."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from rostra.errors import BadRequest, Unavailable
 Row = Mapping[str, Any]
 
 MOST_ROWS: Final = 1000
-"""Rows of one answer."""
+"""The maximum number of rows in one response."""
 _UNKNOWN_PATH: Final = (404, 501)
 _MOST_TEXT: Final = 200
 
 
 def answers(api: Api, name: str, query: Mapping[str, str], doing: str, *, continued_by: str) -> Iterator[Mapping[str, Any]]:
-    """All parts of a list. ``continued_by`` is the parameter for the field ``next`` of the part before."""
+    """Yields all pages of a list. ``continued_by`` names the query parameter that takes the field ``next`` of the previous page."""
     asked = {**query, "limit": str(MOST_ROWS)}
     while True:
         try:
@@ -37,7 +37,7 @@ def answers(api: Api, name: str, query: Mapping[str, str], doing: str, *, contin
 
 
 def limits(response: Mapping[str, Any]) -> list[str]:
-    """Says why a response may not be the whole truth; empty: no reason is known. An agent of version 0.2 has no field ``hidden``."""
+    """Returns the known reasons why a response may be incomplete or outdated. An agent of version 0.2 sends no field ``hidden``."""
     found = []
     if hidden := response.get("hidden"):
         found.append(f"Results may be hidden: the token may not read all {' and '.join(f'{resource}s' for resource in hidden)}.")
@@ -47,19 +47,22 @@ def limits(response: Mapping[str, Any]) -> list[str]:
 
 
 def first_line(text: str) -> str:
-    """The first line with a text in it, shortened."""
+    """Returns the first line that is not blank, shortened."""
     line = next((line.strip() for line in text.splitlines() if line.strip()), "")
     return line if len(line) <= _MOST_TEXT else f"{line[: _MOST_TEXT - 1]}…"
 
 
 def clock(time_ms: int) -> str:
-    """The local time; with the date if that is not today."""
+    """Returns the local time, with the date if it is not today."""
     then, today = time.localtime(time_ms / 1000), time.localtime()
     return time.strftime("%H:%M:%S" if then[:3] == today[:3] else "%Y-%m-%d %H:%M:%S", then)
 
 
 def parse_time(text: str) -> datetime:
-    """The time that a flag names; local if it has no zone. A time of day is the last one that has passed. Raises ``ValueError``."""
+    """Parses the value of a time flag. Raises ``ValueError``.
+
+    A time without a zone is local. A time of day without a date means its most recent occurrence.
+    """
     if "-" in text.partition(":")[0]:
         return datetime.fromisoformat(text)
     of_day = clock_time.fromisoformat(text)
@@ -69,7 +72,7 @@ def parse_time(text: str) -> datetime:
 
 
 def time_ms(text: str) -> int:
-    """The time of ``-since``, in milliseconds since 1970."""
+    """Returns the time of ``-since``, in milliseconds since 1970."""
     try:
         return round(parse_time(text).astimezone().timestamp() * 1000)
     except (ValueError, OverflowError):
@@ -77,7 +80,7 @@ def time_ms(text: str) -> int:
 
 
 def duration(duration_ms: int) -> str:
-    """A duration in its largest unit."""
+    """Formats a duration in its largest unit."""
     seconds = max(0, duration_ms // 1000)
     for unit, size_s in (("day", 86_400), ("h", 3600), ("min", 60)):
         if seconds >= size_s * (2 if unit == "day" else 1):

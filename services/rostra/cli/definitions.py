@@ -1,7 +1,7 @@
-"""Service definitions in configuration files, as bodies for the API: snake_case keys become the API's CamelCase.
+"""Converts the service definitions in configuration files to request bodies for the API, in which keys are CamelCase.
 
-The files are read as the agent reads them. Which fields it supports is for the agent to say: it may be newer than this program, or
-Consul's.
+The files are parsed as the agent parses them. Unsupported fields are not rejected here: the agent decides, because it may be newer than
+this command, or may be Consul.
 """
 
 from __future__ import annotations
@@ -21,13 +21,14 @@ from rostra.errors import BadRequest, ConfigError
 
 ACRONYMS = frozenset({"grpc", "http", "id", "tcp", "tls", "ttl", "udp"})
 USERS_KEYS = frozenset({"Header", "Meta", "TaggedAddresses"})
-"""Fields whose keys are the user's, not ours to spell."""
+"""Fields whose keys are chosen by the user, and must not be converted."""
 
 Registration = dict[str, Any]
 
 
 def read_services(paths: Sequence[str]) -> list[Registration]:
-    """The services of all files and directories as registrations, in order. Raises ``ConfigError`` with every problem of every file."""
+    """Returns the services of all files and directories as registrations, in order. Raises ``ConfigError`` with every problem of every
+    file."""
     diagnostics = Diagnostics(checks_support=False)
     services: list[Registration] = []
     for path in [file for given in paths for file in _files(Path(given), diagnostics)]:
@@ -47,7 +48,7 @@ def read_services(paths: Sequence[str]) -> list[Registration]:
 
 
 def _files(path: Path, diagnostics: Diagnostics) -> Sequence[Path]:
-    """The path itself, which may be a pipe. Of a directory, the files that an agent reads."""
+    """Returns the path itself, which may be a pipe. For a directory, returns the files in it that an agent would read."""
     try:
         if not path.is_dir():
             return [path]
@@ -73,7 +74,8 @@ def _services(path: Path, diagnostics: Diagnostics) -> Iterator[Registration]:
 
 
 def _camel(name: str, value: Any) -> Any:
-    """The value of the field ``name`` with all keys in the API's spelling. ``Proxy`` stays as it is written: parts of it are the user's."""
+    """Returns the value of the field ``name`` with all keys in the API's spelling. ``Proxy`` is left unchanged, because the user chooses
+    some of its keys."""
     if isinstance(value, Mapping) and name != "Proxy":
         are_users = name in USERS_KEYS
         names = {key: key if are_users else _api_name(key) for key in value}
@@ -82,5 +84,5 @@ def _camel(name: str, value: Any) -> Any:
 
 
 def _api_name(key: str) -> str:
-    """``deregister_critical_service_after`` is ``DeregisterCriticalServiceAfter``, ``tls_skip_verify`` is ``TLSSkipVerify``."""
+    """Converts a snake_case key to the API's spelling: ``tls_skip_verify`` becomes ``TLSSkipVerify``."""
     return "".join(word.upper() if word.lower() in ACRONYMS else word[:1].upper() + word[1:] for word in key.split("_"))

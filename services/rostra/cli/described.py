@@ -1,4 +1,7 @@
-"""What the command line offers, as data: made from the tables by which it is read, for completion and for the reference."""
+"""Describes all commands and their flags as data, for shell completion and the reference documentation.
+
+The descriptions are derived from the tables that parse the command line.
+"""
 
 from __future__ import annotations
 
@@ -11,12 +14,12 @@ from rostra.config.key import Kind
 from rostra.config.keys import GROUPS
 
 FILES = ("path", "FILE", "FOLDER")
-"""Words that say, in the name of a value, that it is a file."""
+"""Placeholders in a usage text which indicate that the value is a path."""
 FILE_FLAGS = ("config-file", "config-dir", "data-dir", "log-file", "pid-file")
 
 
 class FlagText(NamedTuple):
-    """One flag: its name without a dash, what it does, what its value is called (empty for a switch), and which values there are."""
+    """One flag: its name without the dash, its help text, the placeholder of its value (empty for a switch), and the allowed values."""
 
     name: str
     text: str
@@ -26,7 +29,7 @@ class FlagText(NamedTuple):
 
 
 class CommandText(NamedTuple):
-    """One command: its words, what it does, its flags by name, and what follows them."""
+    """One command: its full name, its summary, its flags in order of name, and the usage text of its positional arguments."""
 
     command: str
     summary: str
@@ -39,12 +42,12 @@ class CommandText(NamedTuple):
 
 
 def commands() -> Iterator[CommandText]:
-    """Every command: servers first, as ``rostra -h`` lists them."""
+    """Yields every command in the order of ``rostra -h``, which lists the server commands first."""
     of_servers = tuple(sorted(_server_flags()))
     for name, summary in SERVERS.items():
         yield CommandText(name, summary, of_servers)
     for name, summary in COMMANDS.items():
-        if name == "help":  # the words after it are those of the command that is asked about
+        if name == "help":  # its arguments name the command to describe
             yield CommandText(name, summary, (), "[COMMAND]")
             continue
         parser = parser_of(name)
@@ -52,7 +55,7 @@ def commands() -> Iterator[CommandText]:
 
 
 def parser_of(command: str) -> Parser:
-    """The flags of a command of ``COMMANDS``: it is asked for help, and the response is kept instead of shown."""
+    """Returns the parser of a command in ``COMMANDS``, by running it with ``-h`` and catching the request for help."""
     try:
         function_of(command)(["-h"])
     except HelpAsked as asked:

@@ -1,4 +1,7 @@
-"""The first lines of the command ``rostra``. They import next to nothing, so that a server holds its signals before they are needed."""
+"""The entry point of the ``rostra`` command.
+
+It imports almost nothing, so that a server process can install its signal handlers before the slow imports start.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ import gc
 import sys
 
 OBJECTS_AT_START = 250_000
-"""More than a start makes. Collections during it would take a tenth of its time and find next to nothing."""
+"""More objects than startup allocates. Garbage collections during startup would take a tenth of its time and free almost nothing."""
 SERVERS = frozenset({"agent", "gossip", "consensus", "catalog", "dns", "gateway", "local"})
 
 

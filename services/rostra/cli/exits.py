@@ -1,4 +1,4 @@
-"""The exit codes of every command, in one place. They are Consul's, where Consul has one."""
+"""The exit codes of all commands. They match Consul's wherever Consul defines one."""
 
 from __future__ import annotations
 

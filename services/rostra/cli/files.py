@@ -1,4 +1,4 @@
-"""Files that a command makes, never over one that is there and a key only for its owner; and the one that an argument names."""
+"""File I/O for commands: writes output files safely, and reads the data that an ``@path`` or ``-`` argument refers to."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ FOR_ALL, FOR_OWNER = 0o644, 0o600
 
 
 def write_new(path: str, data: bytes, mode: int) -> None:
-    """Raises ``Conflict`` where there is a file already, ``Unavailable`` where none can be made."""
+    """Creates a file with this mode, and syncs it. Raises ``Conflict`` if it already exists, and ``Unavailable`` if it cannot be
+    written."""
     try:
         with _created(path, mode) as file:
             file.write(data)
@@ -33,8 +34,10 @@ def write_new(path: str, data: bytes, mode: int) -> None:
 
 @contextmanager
 def replacing(path: str) -> Iterator[IO[bytes]]:
-    """A file for its owner only that takes the place of the one with this name at the end, if no error was raised. What is no file, such
-    as ``/dev/stdout``, is written to."""
+    """Yields a file with mode 0600 that replaces ``path`` when the block succeeds.
+
+    If ``path`` is not a regular file, such as ``/dev/stdout``, it is written to directly.
+    """
     try:
         if os.path.exists(path) and not os.path.isfile(path):
             with open(path, "wb") as device:
@@ -51,7 +54,7 @@ def replacing(path: str) -> Iterator[IO[bytes]]:
 
 
 def _make_private(path: str) -> bool:
-    """Returns False for a file of another user, as in ``sudo -u app ... > file``."""
+    """Sets mode 0600. Returns False if the file belongs to another user, as in ``sudo -u app ... > file``."""
     try:
         os.chmod(path, FOR_OWNER)
     except PermissionError:
@@ -68,9 +71,10 @@ def links_to_standard_output(path: str) -> bool:
 
 @contextmanager
 def atomic_file(path: str) -> Iterator[IO[bytes]]:
-    """Yields a file for its owner only, which durably replaces ``path`` if the block raises no error. Raises ``OSError``.
+    """Yields a file with mode 0600, which durably replaces ``path`` if the block raises no error. Raises ``OSError``.
 
-    The temporary name is random, because any fixed name may be taken in a directory of the user."""
+    The temporary name is random, because any fixed name might already exist in the user's directory.
+    """
     scratch = os.path.join(os.path.dirname(path), f".rostra-{os.urandom(8).hex()}.new")
     with _created(scratch, FOR_OWNER) as file:
         yield file
@@ -107,8 +111,10 @@ def _sync_name(path: str) -> None:
 
 
 def data_of(argument: str, doing: str = "Error!") -> bytes:
-    """The data that an argument stands for, as in Consul: ``@path`` is a file, ``-`` standard input, anything else the data itself.
-    ``doing`` begins the text of the error for a file that cannot be read."""
+    """Returns the data of an argument, as in Consul: ``@path`` reads a file, ``-`` reads standard input, and anything else is literal.
+
+    ``doing`` is the prefix of the error message for a file that cannot be read.
+    """
     if argument == "-":
         return sys.stdin.buffer.read()
     if not argument.startswith("@"):
@@ -121,7 +127,8 @@ def data_of(argument: str, doing: str = "Error!") -> bytes:
 
 
 def text_of(argument: str, what: str) -> str:
-    """The text that an argument stands for, in any encoding that ``rostra.common.text.text_files`` knows. ``what`` names it in errors."""
+    """Returns the data of an argument as text, in any encoding that ``rostra.common.text.text_files`` supports. ``what`` names it in
+    errors."""
     try:
         return decode(data_of(argument, f"Error loading {what}:"))
     except ValueError as error:
@@ -129,10 +136,10 @@ def text_of(argument: str, what: str) -> str:
 
 
 def json_of(text: str) -> Any:
-    """The value of a JSON text that a person may have written. Raises ``ValueError`` with the place and the reason of a mistake."""
+    """Parses JSON that a person may have written. Raises ``ValueError`` with the position and the cause of a syntax error."""
     try:
         return json.loads(text)
     except (ValueError, RecursionError):
-        from rostra.common.text.document import plain_json  # only a mistake pays for the import
+        from rostra.common.text.document import plain_json  # imported only after an error, to keep startup fast
 
         return plain_json(text)

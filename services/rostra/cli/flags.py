@@ -1,8 +1,10 @@
-"""Flags in Consul's style, which is that of Go's ``flag`` package: ``-flag value``, ``-flag=value`` and ``--flag`` are one, a switch
-may say ``-flag=false``, names are never abbreviated, and a value may begin with a dash.
+"""Parses command-line flags in Consul's style, which is that of Go's ``flag`` package.
 
-Consul's flags end at the first argument, and a line that Consul accepts means the same here. In other lines, flags may also follow the
-arguments. After ``--`` everything is an argument.
+``-flag value``, ``-flag=value`` and ``--flag`` are equivalent. A switch accepts ``-flag=false``. Names are never abbreviated, and a value
+may start with a dash. After ``--``, everything is an argument.
+
+Consul stops parsing flags at the first argument. Any command line that Consul accepts means the same here. In other command lines, flags
+may also follow the arguments.
 """
 
 from __future__ import annotations
@@ -20,24 +22,24 @@ from rostra.errors import BadRequest
 
 HELP_FLAGS = ("-h", "-help", "--h", "--help")
 WIDTH = 80
-"""Of help that goes to a file; on a terminal it is as wide as that."""
+"""The width of help that is redirected to a file. On a terminal, help uses the terminal's width."""
 _OWN = "Command options"
 HTTP = "HTTP API options"
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 _FALSE = ("0", "f", "F", "false", "FALSE", "False")
-"""The spellings that Go's ``flag`` package takes."""
+"""The spellings that Go's ``flag`` package accepts."""
 _IGNORE_ARGUMENTS = (
     "acl auth-method", "acl binding-rule", "acl policy", "acl role", "acl token", "info", "keygen", "keyring", "maint", "members",
     "monitor", "operator", "reload", "tls", "version",
 )  # fmt: skip
-"""The beginnings of the commands that take no arguments, and for which Consul ignores the rest of the line from the first one on."""
+"""Prefixes of the commands that take no arguments. For these, Consul ignores everything from the first argument on."""
 
 Namespace = SimpleNamespace
 """The values of the flags by name, with ``_`` for each dash."""
 
 
 class HelpAsked(Exception):
-    """Instead of flags, help was asked for. Who catches it shows ``parser``'s, or reads its flags."""
+    """Raised when the command line contains a help flag. The handler prints the help of ``parser``, or inspects its flags."""
 
     def __init__(self, parser: Parser) -> None:
         super().__init__()
@@ -45,8 +47,10 @@ class HelpAsked(Exception):
 
 
 class Flag:
-    """One flag. ``metavar`` names its value, and is empty for a switch. With a list as ``default``, its values add up. ``convert`` raises
-    ``ValueError`` with the reason."""
+    """One flag. ``metavar`` is the placeholder for its value, and is empty for a switch.
+
+    If ``default`` is a list, repeated values accumulate. ``convert`` raises ``ValueError`` with the reason for an invalid value.
+    """
 
     def __init__(
         self, name: str, text: str, default: object, metavar: str, convert: Callable[[str], object] = str, choices: Sequence[str] = ()
@@ -61,10 +65,13 @@ class Flag:
 
 
 class Parser:
-    """The flags of one command. ``arguments`` names what follows the flags, as the usage line shows it, and is empty for nothing.
+    """Parses the flags of one command.
 
-    ``ends_at_arguments``: the first word that is no flag begins another program's command line, flags of its own included.
-    ``has_data``: the arguments are a name and its data. The data may look like a flag, and no message repeats it.
+    ``arguments`` is the usage text of the positional arguments, and is empty if there are none.
+
+    With ``ends_at_arguments``, the first argument starts the command line of another executable, including that executable's flags.
+
+    With ``has_data``, the arguments are a name and its data. The data may look like a flag, and is never repeated in a message.
     """
 
     def __init__(
@@ -91,32 +98,34 @@ class Parser:
         self._section = _OWN
 
     def section(self, title: str) -> None:
-        """Flags added from here on stand under this title in the help."""
+        """Starts a section of the help, which lists the flags that are added from now on."""
         self._section = title
 
     def switch(self, name: str, text: str, *, default: bool = False, takes_word: bool = False) -> None:
-        """A flag that is on or off. ``takes_word``: ``true`` or ``false`` may follow as a word, because Consul's flag has a value."""
+        """Adds a boolean flag. With ``takes_word``, ``true`` or ``false`` may follow as a separate word, because Consul's flag takes a
+        value."""
         if takes_word:
             self._take_word.add(name)
         self._add(Flag(name, text, default, "", _boolean))
 
     def value(self, name: str, text: str, *, default: str | None = "", metavar: str = "value", choices: Sequence[str] = ()) -> None:
-        """A flag with one value; of several, the last counts. With the default ``None``, an empty value differs from none."""
+        """Adds a flag with one value. If it is repeated, the last value wins. A default of None distinguishes an absent flag from an empty
+        value."""
         self._add(Flag(name, text, default, metavar, choices=choices))
 
     def number(self, name: str, text: str, *, default: int | None = 0) -> None:
         self._add(Flag(name, text, default, "number", _whole))
 
     def unsigned(self, name: str, text: str, *, default: int | None = 0) -> None:
-        """A whole number of 64 bits without a sign."""
+        """Adds a flag whose value is an unsigned 64-bit integer."""
         self._add(Flag(name, text, default, "number", _unsigned))
 
     def duration(self, name: str, text: str) -> None:
-        """Seconds, written as ``1.5s`` or ``2m``; 0 if it is not given."""
+        """Adds a flag for a duration such as ``1.5s`` or ``2m``. Its value is in seconds, and is 0 by default."""
         self._add(Flag(name, text, 0.0, "duration", _duration))
 
     def values(self, name: str, text: str, *, metavar: str = "value", convert: Callable[[str], object] = str) -> None:
-        """A flag that may be given several times; its values add up."""
+        """Adds a flag that may be repeated. Its values are collected in a list."""
         self._add(Flag(name, text, [], metavar, convert))
 
     def _add(self, flag: Flag) -> None:
@@ -125,10 +134,10 @@ class Parser:
         self._sections.setdefault(self._section, []).append(flag)
 
     def parse(self, arguments: Sequence[str]) -> Namespace:
-        """The flags' values by name, and what follows them as ``arguments``.
+        """Returns the values of the flags by name, and the positional arguments as ``arguments``.
 
-        Raises ``HelpAsked`` for ``-h`` anywhere, and ``BadRequest`` for a flag that does not exist, a value that is missing or
-        wrong, and too many arguments.
+        Raises ``HelpAsked`` for ``-h`` anywhere. Raises ``BadRequest`` for an unknown flag, a missing or invalid value, or too many
+        arguments.
         """
         flags, rest = self._divide(arguments)
         if len(rest) > self._arguments_max:
@@ -170,7 +179,7 @@ class Parser:
         return flags, rest
 
     def _flags_end_before(self, words: Sequence[str]) -> bool:
-        """Whether Consul accepts these words behind the first argument, and so takes none of them as a flag."""
+        """Whether Consul accepts these words after the first argument, and therefore treats none of them as a flag."""
         if any(word in HELP_FLAGS for word in words):
             return False
         if not self._has_data or len(words) != 1:
@@ -198,8 +207,9 @@ class Parser:
         return BadRequest(f"{self.prog}: {message}; {self.prog} -h lists the flags")
 
     def format_help(self) -> str:
-        """Consul's layout: usage, what it does, then each flag with its text below it; but the command's own come first."""
-        import textwrap  # here and below: only help pays for it
+        """Returns the help in Consul's layout: usage, description, and each flag with its text. Unlike in Consul, the command's own flags
+        come first."""
+        import textwrap  # imported lazily, here and below, to keep startup fast
 
         usage = f"Usage: {self.prog} [options] {self.usage_arguments}".rstrip()
         paragraphs = textwrap.dedent(self.description).strip("\n").split("\n\n")
@@ -211,7 +221,7 @@ class Parser:
 
 
 def _folded(paragraph: str) -> str:
-    """Text of a description; what is indented is an example, and stays."""
+    """Wraps a paragraph of a description. An indented paragraph is an example, and is not wrapped."""
     import textwrap
 
     if paragraph.startswith(" "):
@@ -232,7 +242,7 @@ def _described(flag: Flag) -> str:
 
 
 def _split(word: str) -> tuple[str, str, str]:
-    """The name of a flag, the equals sign if there is one, and the value."""
+    """Returns the name of a flag, the equals sign if there is one, and the value."""
     return word.removeprefix("--").removeprefix("-").partition("=")
 
 
@@ -243,7 +253,7 @@ def _boolean(text: str) -> bool:
 
 
 def _whole(text: str) -> int:
-    """Go also takes other bases: ``0x10`` is 16, and ``010`` is 8. It refuses ``080``, which is 80 here."""
+    """Parses an integer as Go does: ``0x10`` is 16, and ``010`` is 8. Unlike Go, it accepts ``080`` as 80."""
     for base in (0, 8, 10):
         with suppress(ValueError):
             return int(text, base)
@@ -261,13 +271,13 @@ def _unsigned(text: str) -> int:
 
 
 def _duration(text: str) -> float:
-    from rostra.common.text.durations import parse_duration  # only those who give one pay for it
+    from rostra.common.text.durations import parse_duration  # imported lazily, to keep startup fast
 
     return parse_duration(text)
 
 
 def key_value(text: str) -> tuple[str, str]:
-    """``key=value``, for the flags that say so."""
+    """Parses a flag value of the form ``key=value``."""
     key, equals, value = text.partition("=")
     if not equals:
         raise ValueError(f'missing "=" in {text!r}')
@@ -275,15 +285,15 @@ def key_value(text: str) -> tuple[str, str]:
 
 
 def did_you_mean(name: str, known: Iterable[str], *, prefix: str = "") -> str:
-    """A hint at the nearest of the known names, or nothing where none is near."""
-    import difflib  # only a mistake pays for it
+    """Returns a hint that names the most similar known name, or an empty string if none is similar."""
+    import difflib  # imported lazily, to keep startup fast
 
     nearest = difflib.get_close_matches(name, list(known), n=1)
     return f' (did you mean "{prefix}{nearest[0]}"?)' if nearest else ""
 
 
 def add_http_flags(parser: Parser) -> None:
-    """The flags of each command that asks an agent."""
+    """Adds the flags that every command needs to connect to an agent."""
     parser.section(HTTP)
     parser.value(
         "http-addr",
@@ -302,7 +312,7 @@ def add_http_flags(parser: Parser) -> None:
 
 
 def add_server_flags(parser: Parser) -> None:
-    """Those, and the flags of each command that asks the servers of a datacenter through an agent."""
+    """Adds the connection flags, and the flags of commands that query the servers of a datacenter through an agent."""
     add_http_flags(parser)
     parser.section(HTTP)
     parser.value("datacenter", "The datacenter to query. Defaults to the agent's datacenter.", metavar="name")

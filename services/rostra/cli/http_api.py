@@ -1,7 +1,7 @@
-"""Consul's HTTP API as a client sees it: where the agent is, how to ask it, and what its refusals mean to a person.
+"""The HTTP client that the commands use to call an agent. It finds the agent, sends requests, and turns failures into readable errors.
 
-Follows the public pages "HTTP API Structure" and "Commands" (the environment variables). Only the standard library: this module is on
-the way of every client command.
+It follows Consul's public pages "HTTP API Structure" and "Commands" (the environment variables). It uses only the standard library, because
+every client command imports it.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ if TYPE_CHECKING:
     from typing import Any
 
 TIMEOUT_S = 60.0
-"""For one answer: well above the 7 s that an agent waits for a leader and the 5 s that a leaving server drains."""
+"""The timeout of one request. It is well above the 7 s that an agent waits for a leader and the 5 s that a leaving server drains."""
 BLOCK_WAIT = "45s"
 """The default wait of a blocking query. With jitter and 7 s of waiting for a leader, it stays below the usual proxy timeout of 60 s."""
 BLOCK_TIMEOUT_S = 12 * 60.0
-"""For the response of a blocking query: well above the 10 minutes, and a sixteenth more, that it may wait."""
+"""The timeout of a blocking query. It is well above the maximum wait of 10 minutes plus a sixteenth for jitter."""
 OVERLOAD_PAUSE_S = 0.25
-"""Before a write is repeated that an overloaded cluster has refused."""
+"""The pause before retrying a write that an overloaded cluster has refused."""
 OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
 HOW_TO_SIGN_IN = "Set CONSUL_HTTP_TOKEN, or load admin.env or a file created by rostra grant."
 UNCHECKED = "so the token cannot be checked"
-"""The end of the error of an agent without a leader, for example before the first election."""
+"""The end of the error message of an agent that has no leader, for example before the first election."""
 FILTERED_HEADER = "x-consul-results-filtered-by-acls"
 """An agent sends it with the value ``true`` if it has left out what the token may not read."""
 EMPTY = (b"", b"[]", b"{}", b"null")
@@ -50,7 +50,7 @@ Query = Mapping[str, str | Sequence[str]]
 
 
 class Refused(RostraError):
-    """The agent answered, and not with success. ``code`` is the HTTP status, and ``reason`` the text of the response."""
+    """The agent responded with an error status. ``code`` is the HTTP status, and ``reason`` the text of the response."""
 
     def __init__(self, doing: str, code: int, body: str) -> None:
         reason = " ".join(body.split())
@@ -61,25 +61,28 @@ class Refused(RostraError):
 
 
 class ApiResponse:
-    """A whole response. The names of the headers are in lower case."""
+    """A complete response. The names of the headers are in lower case."""
 
     def __init__(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
         self.status, self.headers, self.body = status, headers, body
 
 
 class GatewayElsewhere(Unavailable):
-    """Nothing listens at the default address, and the data directory belongs to other services than the gateway."""
+    """Nothing listens at the default address, and the data directory shows that this container or host runs other roles but no gateway."""
 
     ADVICE = "Outside the gateway's container or host, set -http-addr or CONSUL_HTTP_ADDR to its address: with Compose, gateway:8500."
 
 
 class Api:
-    """One agent, found by the flags of ``add_http_flags`` and Consul's environment variables; a flag goes before its variable.
+    """A client for one agent, configured by the flags of ``add_http_flags`` and Consul's environment variables. Flags take precedence.
 
-    ``doing`` completes the sentence "Error ..." of whatever goes wrong; one that begins with a capital letter is the whole sentence.
-    ``path`` begins with ``/v1/`` and is escaped by ``path_of``.
-    Raises ``Unavailable`` when the agent cannot be reached, ``Refused`` when it says no, ``BadRequest`` for flags that make no sense.
-    One line on standard error tells of a response that permissions have emptied. With ``prints_lists``, also of one that may be incomplete.
+    Every method takes ``doing``, a description of the action for error messages: "listing nodes" gives "Error listing nodes: ...". A
+    description that starts with a capital letter is used without "Error". ``path`` starts with ``/v1/``, and is escaped by ``path_of``.
+
+    Raises ``Unavailable`` if the agent cannot be reached, ``Refused`` for an error status, and ``BadRequest`` for invalid flags.
+
+    Prints one hint on standard error if a response is empty because ACLs filtered it. With ``prints_lists``, it does so for any filtered
+    response.
     """
 
     def __init__(self, options: Namespace, environ: Mapping[str, str] = os.environ, *, prints_lists: bool = False) -> None:
@@ -122,7 +125,7 @@ class Api:
     def get(
         self, path: str, doing: str, kind: type[list[Any]] | type[dict[str, Any]], query: Query | None = None, *, hints: bool = True
     ) -> Any:
-        """What the agent answers, decoded from JSON: a list or an object, empty where the agent says ``null``."""
+        """Sends a GET, and returns the decoded JSON, which must be of type ``kind``. ``null`` becomes an empty list or dictionary."""
         body = self.ask("GET", path, doing, query, hints=hints).body
         try:
             response = json.loads(body)
@@ -135,24 +138,24 @@ class Api:
         return response
 
     def set(self, path: str, doing: str, query: Query, body: object) -> bool:
-        """Asks for a change that depends on what is there; whether it was made."""
+        """Sends a conditional PUT, such as a check-and-set. Returns whether the change was made."""
         return self._answer("PUT", path, doing, query, json.dumps(body).encode()).strip() == b"true"
 
     def put(self, path: str, doing: str, query: Query | None = None, body: object = None) -> None:
-        """Ask for a change; it is done, or this raises."""
+        """Sends a PUT with an optional JSON body, and discards the response."""
         self.change("PUT", path, doing, query, body)
 
     def change(self, method: str, path: str, doing: str, query: Query | None = None, body: object = None) -> None:
-        """As ``put``, where the API wants another method."""
+        """Sends a write like ``put``, but with any HTTP method."""
         self._answer(method, path, doing, query, b"" if body is None else json.dumps(body).encode())
 
     def upload(self, path: str, doing: str, parts: Iterator[bytes], size: int | None, query: Query) -> Generator[bytes, None, None]:
-        """Puts a body part by part, of ``size`` bytes if that is known. Yields the response as it comes, however long that takes."""
+        """Streams a PUT body in parts, with a total of ``size`` bytes if known. Yields the response as it arrives, without a timeout."""
         with self._explained(doing), self._connect(timeout_s=None) as connection:
             yield from self._ask(connection, "PUT", path, doing, query, http_wire.Upload(parts, size)).parts()
 
     def stream(self, path: str, doing: str, query: Query | None = None) -> Generator[bytes, None, None]:
-        """An endless answer as it comes; ends when the agent ends it."""
+        """Yields the parts of a streaming response as they arrive, until the agent closes it."""
         with self._explained(doing), self._connect(timeout_s=None) as connection:
             yield from self._ask(connection, "GET", path, doing, query).parts()
 
@@ -166,9 +169,11 @@ class Api:
         may_be_missing: bool = False,
         check: Callable[[ApiResponse], None] | None = None,
     ) -> tuple[int, Any]:
-        """A blocking query: the index of the response, and the response, once it is another than that of ``index`` or the wait has
-        passed. ``index`` 0 does not block. With ``may_be_missing``, the response is ``None`` for what does not exist. ``check`` may
-        raise an error for a response."""
+        """Runs a blocking query, and returns the new index and the decoded response.
+
+        It returns when the result has changed since ``index``, or the wait has expired. An ``index`` of 0 does not block. With
+        ``may_be_missing``, a 404 gives the response None. ``check`` may inspect the raw response and raise an error.
+        """
         asked = {"wait": BLOCK_WAIT, **(query or {}), "index": str(index)} if index else query
         accepted = (OK, NOT_FOUND) if may_be_missing else (OK,)
         response = self.ask("GET", path, doing, asked, accepted=accepted, timeout_s=BLOCK_TIMEOUT_S if index else TIMEOUT_S)
@@ -191,8 +196,11 @@ class Api:
         timeout_s: float = TIMEOUT_S,
         hints: bool = True,
     ) -> ApiResponse:
-        """Any request with its whole response. Raises ``Refused`` for a status that is not among the ``accepted``. Warnings of the agent go
-        to standard error, and with ``hints`` a line about the first response that is empty because the token may not read everything."""
+        """Sends a request, and returns the complete response. Retries while the cluster is overloaded.
+
+        Raises ``Refused`` for a status that is not in ``accepted``. The agent's warnings go to standard error. With ``hints``, so does a
+        hint about the first response that is empty because the token may not read everything.
+        """
         end = time.monotonic() + timeout_s
         while True:
             try:
@@ -257,7 +265,7 @@ class Api:
 
     @contextmanager
     def _explained(self, doing: str) -> Iterator[None]:
-        """What breaks on the network becomes one line that says what to check."""
+        """Converts network errors into ``Unavailable``, with a one-line message that says what to check."""
         try:
             yield
         except OSError as error:
@@ -274,14 +282,14 @@ class Api:
             raise Unavailable(f"{_failed(doing)}: {self._agent.url} does not speak HTTP ({error}){self._https_hint()}") from error
 
     def _https_hint(self) -> str:
-        """An HTTPS port closes a connection that begins in plain text."""
+        """Returns a hint to try HTTPS after a plain-text connection failed, because an HTTPS port closes such connections."""
         if self._tls or self._agent.socket_path:
             return ""
         return f"; if that is the HTTPS port, use -http-addr=https://{self._agent.url.removeprefix('http://')}"
 
 
 def path_of(*parts: str) -> str:
-    """``/v1/`` and the parts, each escaped: a node or a service may be called anything, also ``..``."""
+    """Returns ``/v1/`` followed by the escaped parts. A node or service can have any name, even ``..``."""
     return "/v1/" + "/".join(quote(part, safe="") if part.strip(".") else part.replace(".", "%2E") for part in parts)
 
 
@@ -315,7 +323,7 @@ def _roles_in(data_dir: str) -> set[str]:
 
 
 def _advice(error: OSError) -> str:
-    """What to check, by what happened."""
+    """Returns advice on what to check after this error."""
     if isinstance(error, (ConnectionRefusedError, FileNotFoundError)):
         return "is the agent running there? Set its address with -http-addr or CONSUL_HTTP_ADDR"
     if type(error).__module__ == "ssl":

@@ -1,7 +1,7 @@
-"""As much of HTTP/1.1 (RFC 9112) as one request on a connection of its own needs.
+"""A minimal HTTP/1.1 client (RFC 9112) that sends one request on each connection.
 
-Why not the standard library's client: importing ``http.client``, with ``email`` and ``ssl`` behind it, takes 30 of the 75 ms that
-``rostra members`` would then take from start to end.
+The standard library's client is not used because importing ``http.client``, which imports ``email`` and ``ssl``, takes 30 ms. That would be
+30 of the 75 ms that ``rostra members`` would take in total.
 """
 
 from __future__ import annotations
@@ -21,13 +21,15 @@ class NotHttp(Exception):
 
 
 class Response:
-    """``status``, ``headers`` (names in lower case) and, once, the body: whole by ``read`` or as it comes by ``parts``. Either raises
-    ``NotHttp`` and ``OSError``."""
+    """A response with its ``status`` and ``headers`` (names in lower case).
+
+    The body can be read once: completely with ``read``, or incrementally with ``parts``. Both raise ``NotHttp`` or ``OSError``.
+    """
 
     def __init__(self, reader: BufferedReader) -> None:
         self._reader = reader
         self.status, self.headers = _read_head(reader)
-        while self.status < 200:  # an interim answer (RFC 9110, section 15.2)
+        while self.status < 200:  # an interim response (RFC 9110, section 15.2)
             self.status, self.headers = _read_head(reader)
         self._is_chunked = self.headers.get("transfer-encoding", "").lower() == "chunked"
         self._length = self.headers.get("content-length")
@@ -70,7 +72,7 @@ class Connection:
         self._sock.close()
 
     def exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes | Upload | None = None) -> Response:
-        """Send the request; its response, of which the head has come."""
+        """Sends the request, and returns the response as soon as its headers have arrived."""
         fields = {**headers, "Connection": "close"}
         in_chunks = isinstance(body, Upload) and body.size is None
         if in_chunks:
@@ -89,7 +91,7 @@ class Connection:
 
 
 class Upload:
-    """A body that is not held whole: ``parts`` come to ``size`` bytes, if that is known. No part is empty."""
+    """A request body that is streamed from ``parts``, none of which may be empty. ``size`` is the total in bytes, if known."""
 
     def __init__(self, parts: Iterator[bytes], size: int | None) -> None:
         self.parts = parts
@@ -97,12 +99,12 @@ class Upload:
 
 
 def is_header_value(text: str) -> bool:
-    """Whether a header can hold it: anything but control characters (RFC 9110, section 5.5)."""
+    """Whether the text is valid as a header value: it has no control characters except tabs (RFC 9110, section 5.5)."""
     return all((character >= " " and character != "\x7f") or character == "\t" for character in text)
 
 
 def _read_head(reader: BufferedReader) -> tuple[int, dict[str, str]]:
-    """The status and the headers, their names in lower case."""
+    """Reads the status line and the headers. Returns the status, and the headers by lowercase name."""
     version, _, rest = _read_line(reader).partition(b" ")
     if not version.startswith(b"HTTP/1."):
         raise NotHttp("no status line")

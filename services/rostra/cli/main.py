@@ -1,9 +1,10 @@
-"""``rostra``: the table of commands, and what happens around every one of them.
+"""The table of all ``rostra`` commands. Dispatches the command line, and turns errors into messages and exit codes.
 
-A client command asks an agent over Consul's HTTP API; a tool asks nobody. A server command runs in the foreground: the agent, one
-of its six roles, or all six (``up``).
-``rostra catalog`` is both: with ``nodes``, ``services`` or ``datacenters`` it asks, with flags or ``ROSTRA_`` variables it is the role,
-and alone it lists both. Exit codes are those of ``rostra.cli.exits``; without a command it is Consul's 127.
+A client command calls an agent over Consul's HTTP API. A tool needs no agent. A server command runs in the foreground: the agent, one of
+its six roles, or all six as separate processes (``up``).
+
+``rostra catalog`` is both: with ``nodes``, ``services`` or ``datacenters`` it is a client command, with flags or ``ROSTRA_`` variables it
+runs the role, and alone it lists both uses. The exit codes are in ``rostra.cli.exits``; a missing command gives 127, as in Consul.
 """
 
 from __future__ import annotations
@@ -166,11 +167,11 @@ MISSING = {
     "services exported-services": "cluster peering",
     "troubleshoot": "the service mesh",
 }
-"""Consul's commands that this version lacks, each with its feature as the HTTP API calls it."""
+"""Consul's commands that this version lacks, each with the name that the HTTP API uses for the feature."""
 ACCESS_CONTROL = "Manage access control: tokens, policies, roles and logins; rostra acl -h lists the commands"
-"""Stands for the many ``acl`` commands in the overview."""
+"""The line that stands for the many ``acl`` commands in the overview."""
 COMMANDS = {**CLIENTS, **TOOLS}
-"""Those that run to their end."""
+"""The commands that exit when their work is done, unlike the servers."""
 NOT_ON_WINDOWS = frozenset(
     {
         "completion",
@@ -186,16 +187,16 @@ NOT_ON_WINDOWS = frozenset(
         "watch",
     }
 )
-"""They signal other programs, or load parts of the agent."""
+"""The commands that signal other processes or load parts of the agent, neither of which works on Windows."""
 WIDTH = 120
-"""Of help that goes to a file."""
+"""The width of help that is redirected to a file."""
 WORDS_MAX = max(command.count(" ") for command in COMMANDS) + 1
 WRITE_ERRORS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EBADF})
-"""How writing to a file fails that is open: such errors name no file."""
+"""The errors of a failed write to an open file. They carry no file name."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command line (``sys.argv`` by default); the exit code."""
+    """Runs the command line (``sys.argv`` by default), and returns the exit code."""
     arguments = list(sys.argv[1:] if argv is None else argv)
     _open_streams()
     try:
@@ -206,7 +207,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         return exits.FAILED
     except KeyboardInterrupt:
         return exits.INTERRUPTED
-    except UnicodeError as error:  # mostly: an argument or a variable with bytes that are no text
+    except UnicodeError as error:  # usually an argument or a variable that is not valid UTF-8
         complain(f"rostra: not UTF-8: {error.object!a}" if isinstance(error, UnicodeEncodeError) else f"rostra: {error}")
         return exits.FAILED
     except BrokenPipeError:
@@ -222,8 +223,11 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _open_streams() -> None:
-    """Gives the process streams that can be used. One that is closed (``>&-``) becomes the null device, and its number is taken before a
-    socket gets it. What a terminal cannot show is written as an escape."""
+    """Makes the standard streams usable.
+
+    A closed stream (``>&-``) is opened on the null device, so that no socket gets its file descriptor. Characters that the output cannot
+    encode are escaped.
+    """
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         stream = getattr(sys, name)
         if stream is None:
@@ -233,7 +237,7 @@ def _open_streams() -> None:
 
 
 def dispatch(arguments: Sequence[str]) -> int:
-    """Find the command that the first words name and run it with the rest."""
+    """Finds the command that the first words name, runs it with the remaining words, and returns the exit code."""
     if not arguments:
         complain(overview())
         return exits.NO_COMMAND
@@ -276,8 +280,10 @@ def _run_to_its_end(command: str, arguments: Sequence[str]) -> int:
 
 
 def function_of(command: str) -> Callable[[Sequence[str]], int | None]:
-    """The function that runs a command of ``COMMANDS``: ``run`` in the command's module. The short commands of a group share a module:
-    ``acl policy read`` is ``run_read`` in ``acl_policy``."""
+    """Imports and returns the function that runs a command of ``COMMANDS``, normally ``run`` in the command's module.
+
+    The short commands of a group share a module: ``acl policy read`` is ``run_read`` in ``acl_policy``.
+    """
     words = command.replace("-", "_").split()
     groups = ("catalog", "link", "node", "operator", "query", "services")
     is_shared = words[0] in groups or (words[0], len(words)) in (("acl", 3), ("invite", 2))
@@ -305,7 +311,7 @@ def _run_server(name: str, arguments: Sequence[str], group: Sequence[str]) -> in
 
 
 def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bool) -> int:
-    """Show the commands of a group, or say that there is none of this name. Consul's exit codes: 1 in a group, else 127."""
+    """Lists the commands of a group, or reports an unknown command. Returns Consul's exit code: 1 within a group, otherwise 127."""
     written = " ".join(words)
     below = [command for command in group if command.startswith(f"{written} ")]
     if below:
@@ -319,7 +325,7 @@ def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bo
         if command in MISSING:
             complain(f"rostra {command}: rostra does not have {MISSING[command]}; see docs/reference/differences.md")
             return exits.FAILED if group else exits.NO_COMMAND
-    from rostra.cli.suggestions import suggest  # only a mistake pays for it
+    from rostra.cli.suggestions import suggest  # imported lazily, to keep startup fast
 
     meant = suggest(words, (*COMMANDS, *SERVERS))
     hint = f' (did you mean "{meant}"?)' if meant else ""
@@ -330,7 +336,7 @@ def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bo
 
 
 def overview() -> str:
-    """What ``rostra -h`` shows."""
+    """Returns the text of ``rostra -h``."""
     clients = {"acl": ACCESS_CONTROL, **{command: text for command, text in CLIENTS.items() if not command.startswith("acl ")}}
     codes = {f"{code:<4}": meaning for code, meaning in exits.EXIT_CODES.items()}
     return "\n\n".join(
@@ -348,7 +354,7 @@ def overview() -> str:
 
 
 def _folded(text: str, indent: str = "") -> str:
-    import textwrap  # only help pays for it
+    import textwrap  # imported lazily, to keep startup fast
 
     return textwrap.fill(text, width(WIDTH), subsequent_indent=indent, break_on_hyphens=False)
 

@@ -1,10 +1,10 @@
-"""What a command prints: Consul's tables, byte for byte, in a pipe; the same in colour on a terminal; JSON for programs.
+"""The output of all commands: tables, text, JSON, prompts and progress bars. No other CLI module writes to the standard streams.
 
-This is the only module of the commands that writes to the standard streams. Names and values come from the network, so on a terminal their
-control characters are shown, not obeyed. A pipe gets them as they are.
+In a pipe, tables match Consul's byte for byte. On a terminal, they also have colour. Names and values come from the network, so their
+control characters are escaped on a terminal. A pipe receives them unchanged.
 
-Long lines are left to the terminal, so that what it folds can be copied whole. rich costs as much start-up time as the rest of a command
-together, so it is used only for bars.
+Long lines are not wrapped here, so that they can be copied in one piece. Importing rich takes as long as the rest of a command, so it is
+used only for progress bars.
 """
 
 from __future__ import annotations
@@ -27,19 +27,20 @@ GAP = "  "
 COLOURS = {"green": "32", "red": "31", "yellow": "33", "dim": "2", "bold": "1"}
 
 MANY = 4
-"""From this many on, work that takes a while for each shows a bar."""
+"""``tracked`` shows a progress bar for at least this many items."""
 
 Row = Sequence[str]
 
 
 def table(rows: Sequence[Row]) -> str:
-    """Columns as wide as their widest cell, two spaces between, nothing after the last. The first row is the header."""
+    """Formats a table whose first row is the header. Columns are as wide as their widest cell and two spaces apart; the last is not
+    padded."""
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]) - 1)]
     return "".join(GAP.join([*(cell.ljust(width) for cell, width in zip(row, widths, strict=False)), row[-1]]) + "\n" for row in rows)
 
 
 def print_table(rows: Sequence[Row], colours: Mapping[str, str] | None = None) -> None:
-    """Print a table; on a terminal the header is bold and a row with a cell among ``colours`` shows that cell in its colour."""
+    """Prints a table. On a terminal, the header is bold, and the first cell of a row that is a key of ``colours`` gets that colour."""
     if sys.stdout.isatty():
         rows = [[_printable(cell) for cell in row] for row in rows]
     text = table(rows)
@@ -52,7 +53,7 @@ def _is_colourful() -> bool:
 
 
 def _printable(cell: str) -> str:
-    """A name comes from the network: on a terminal its control characters are shown, not obeyed."""
+    """Returns the text with all control characters escaped."""
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in cell)
 
 
@@ -82,40 +83,40 @@ def _harmless(text: str) -> str:
 
 
 def visible(name: str) -> str:
-    """A name as it can be printed: on a terminal its control characters are shown, not obeyed."""
+    """Returns a name that is safe to print: on a terminal, its control characters are escaped."""
     return _printable(name) if sys.stdout.isatty() else name
 
 
 def print_text(text: str) -> None:
-    """Prints lines that others have written parts of: on a terminal, control characters other than tabs are shown, not obeyed."""
+    """Prints text that may contain untrusted parts. On a terminal, control characters other than tabs and newlines are escaped."""
     sys.stdout.write(_harmless(text) if sys.stdout.isatty() else text)
 
 
 def print_line(text: str = "") -> None:
-    """``print_text`` with a line end."""
+    """Prints text like ``print_text``, followed by a newline."""
     print_text(f"{text}\n")
 
 
 def print_bytes(data: bytes) -> None:
-    """Prints what a user has stored, or a log, at once. Only on a terminal are control characters and bytes that are no text escaped."""
+    """Prints stored data or a log, and flushes. On a terminal, control characters and invalid UTF-8 are escaped."""
     sys.stdout.flush()
     sys.stdout.buffer.write(_harmless(data.decode(errors="backslashreplace")).encode() if sys.stdout.isatty() else data)
     sys.stdout.buffer.flush()
 
 
 def can_ask() -> bool:
-    """Whether a user is there to answer questions."""
+    """Whether the session is interactive, so that a user can respond to prompts."""
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
 def is_agreed(question: str) -> bool:
-    """Asks the user; anything but yes is no."""
+    """Prompts the user, and returns True only for "y" or "yes"."""
     print(f"{_harmless(question)} [y/N] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
 def print_json(value: object, *, in_one_line: bool = False) -> None:
-    """For programs: indented by four, as Consul's own ``?pretty`` is. On a terminal, control characters are escaped."""
+    """Prints JSON, indented by four spaces like Consul's ``?pretty``. On a terminal, control characters are escaped."""
     text = json.dumps(value, indent=None if in_one_line else 4, ensure_ascii=False)
     if sys.stdout.isatty():
         text = "".join(character if character.isprintable() or character == "\n" else json.dumps(character)[1:-1] for character in text)
@@ -123,7 +124,7 @@ def print_json(value: object, *, in_one_line: bool = False) -> None:
 
 
 def tracked(items: Sequence[Item], what: str) -> Iterable[Item]:
-    """The items one by one; on a terminal a bar on standard error shows how far it is, where there are many."""
+    """Yields the items. If there are many and standard error is a terminal, shows a progress bar there."""
     if len(items) < MANY or not sys.stderr.isatty() or os.environ.get("TERM", "dumb") == "dumb":
         yield from items
         return
@@ -135,13 +136,16 @@ def tracked(items: Sequence[Item], what: str) -> Iterable[Item]:
 
 
 def complain(message: str) -> None:
-    """One line on standard error; where that takes none, the exit code has to do. The agent may have written a part of it."""
+    """Prints a message on standard error, and ignores a failure to write it.
+
+    Control characters are escaped on a terminal, because parts of the message may come from the agent.
+    """
     with suppress(OSError):
         print(_harmless(message) if sys.stderr.isatty() else message, file=sys.stderr)
 
 
 def give_up_output() -> None:
-    """Drops what cannot be written, so that the interpreter's last flush is quiet."""
+    """Discards buffered output that cannot be written, so that the interpreter's final flush reports no error."""
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()
@@ -151,13 +155,13 @@ def give_up_output() -> None:
 
 
 def reason_of(error: OSError) -> str:
-    """The reason in lower case, as Consul's messages have it."""
+    """Returns the description of an OS error in lower case, as in Consul's messages."""
     return (error.strerror or str(error) or type(error).__name__).lower()
 
 
 @contextmanager
 def opened(path: str, what: str) -> Iterator[IO[bytes]]:
-    """A file that a command reads. Raises ``BadRequest`` in Consul's words where it cannot be opened."""
+    """Opens an input file. Raises ``BadRequest`` with Consul's wording if it cannot be opened."""
     try:
         file = open(path, "rb")  # noqa: SIM115 (closed below, once the caller is done)
     except OSError as error:
@@ -167,8 +171,10 @@ def opened(path: str, what: str) -> Iterator[IO[bytes]]:
 
 
 class Progress:
-    """A bar on standard error while something long goes on, where that is a terminal; else nothing. ``total`` in bytes, if it is known.
-    Without ``is_shown`` there is none: the output itself shows how far it is."""
+    """A progress bar on standard error for a long transfer. It appears only on a terminal. ``total`` is the size in bytes, if known.
+
+    Pass ``is_shown=False`` if the command's own output already shows the progress.
+    """
 
     def __init__(self, doing: str, total: int | None = None, *, is_shown: bool = True) -> None:
         self._bar: Any = None
@@ -191,6 +197,6 @@ class Progress:
             self._bar.stop()
 
     def advance(self, count: int) -> None:
-        """So many more bytes are done."""
+        """Records that ``count`` more bytes are done."""
         if self._bar is not None:
             self._bar.advance(self._task, count)

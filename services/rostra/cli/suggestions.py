@@ -1,5 +1,7 @@
-"""What the user may have meant by a command that does not exist. The meaning counts before the spelling, so that a wish to read never
-leads to a command that writes."""
+"""Suggests a command for one that does not exist.
+
+Synonyms take precedence over similar spelling, so that an attempt to read never leads to the suggestion of a command that writes.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ SAME_MEANING: Final = (
     ("save", "backup", "export", "dump"),
     ("restore", "import", "load"),
 )
-"""Verbs that stand for each other. The first that a group of commands has is suggested."""
+"""Sets of synonymous verbs. The first one that exists in the command group is suggested."""
 ELSEWHERE: Final = {
     "kv list": "kv get -keys",
     "kv keys": "kv get -keys",
@@ -48,13 +50,13 @@ ELSEWHERE: Final = {
     "start": "agent",
     "server": "agent",
 }
-"""Tasks that a command of another name does."""
+"""Likely guesses for a command, each with the command that does that task."""
 SLIP: Final = 0.74
-"""The least likeness of a word and its misspelling: one wrong key in four letters."""
+"""The minimum similarity between a word and its misspelling. It allows one wrong letter in four."""
 
 
 def suggest(words: Sequence[str], commands: Collection[str]) -> str:
-    """Returns what to type instead of ``words``; empty if nothing is near."""
+    """Returns what to type instead of ``words``, or an empty string if nothing is similar."""
     for count, word in enumerate(words):
         before = list(words[:count])
         known = sorted({parts[count] for command in commands if (parts := command.split())[:count] == before and len(parts) > count})
@@ -70,7 +72,7 @@ def _instead(before: Sequence[str], word: str, known: Sequence[str]) -> str:
         if each in known or command in ELSEWHERE:
             return ELSEWHERE.get(command, command)
     if alike:
-        return ""  # a verb that is spelled right
+        return ""  # the verb is spelled correctly, so a similar spelling would mislead
     likeness, nearest = max(((_likeness(word, each), each) for each in known), default=(0.0, ""))
     return " ".join((*before, nearest)) if likeness >= SLIP else ""
 

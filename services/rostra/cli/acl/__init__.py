@@ -5,5 +5,5 @@
 ``link_flags``       the flags for policies, roles and identities
 ``common_commands``  the commands that are the same for every kind of object
 ``browser_login``    waits for the response of a single sign-on provider
-``programs``         the applications that ``rostra grant -program`` knows
+``programs``         the applications that ``rostra grant -program`` supports
 """

@@ -1,4 +1,7 @@
-"""The browser's part of ``rostra login -type oidc``. The provider's response arrives at a port (RFC 8252, section 7.3), or is pasted."""
+"""The browser step of ``rostra login -type oidc``.
+
+The provider redirects the browser to a local port (RFC 8252, section 7.3). If that fails, the user pastes the redirect URL.
+"""
 
 from __future__ import annotations
 
@@ -20,15 +23,17 @@ from rostra.cli.output import complain, reason_of
 from rostra.errors import BadRequest, PermissionDenied, Timeout
 
 WAIT_S: Final = 600
-"""The servers accept no later answer."""
+"""How long the login may take. The servers accept no later response."""
 MAX_LINE: Final = 65_536
 RECEIVED: Final = "rostra has received the login response. Close this page, and return to the terminal."
 FOREIGN: Final = "This address is not the answer to this login."
 
 
 def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> ApiResponse:
-    """Sends the person to the provider, and waits for its response. Returns that of ``/v1/acl/oidc/callback``. Call it once in a
-    process, because its threads end only with the process."""
+    """Sends the user to the provider, waits for the redirect, and returns the agent's response to ``/v1/acl/oidc/callback``.
+
+    Call it only once in a process, because its threads run until the process exits.
+    """
     host, _, port = address.rpartition(":")
     if not (host and port.isdecimal() and 0 < int(port) < 65536):
         raise BadRequest("-oidc-callback-listen-addr must have a host and a port", field="oidc-callback-listen-addr")
@@ -47,7 +52,8 @@ def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> 
         "If the browser is redirected to an address that it cannot load, paste that address here."
     )
     _start(inbox.read_pasted)
-    if sys.platform != "linux" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))):  # else it may take the terminal
+    # otherwise a text browser may take over the terminal
+    if sys.platform != "linux" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))):
         _start(webbrowser.open, url)
     try:
         response = inbox.responses.get(timeout=WAIT_S)
@@ -59,7 +65,7 @@ def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> 
 
 
 def _call_back(api: Api, body: Mapping[str, str], response: Mapping[str, str]) -> ApiResponse:
-    """Passes on an error of the provider too, so that the server checks its issuer and logs it."""
+    """Sends the provider's response to the agent. An error response is sent too, so that the server checks its issuer and logs it."""
 
     def send(**more: str) -> ApiResponse:
         return api.ask("POST", "/v1/acl/oidc/callback", "logging in", body=json.dumps({**body, **more}).encode())
@@ -79,20 +85,22 @@ def _call_back(api: Api, body: Mapping[str, str], response: Mapping[str, str]) -
 
 
 class _Inbox:
-    """Takes addresses from browsers and from the terminal. ``responses`` gets the parameters of those with this state."""
+    """Receives redirect URLs from browsers and from the terminal. The parameters of those with the expected ``state`` go to
+    ``responses``."""
 
     def __init__(self, state: str) -> None:
         self._state = state
         self.responses: queue.SimpleQueue[dict[str, str]] = queue.SimpleQueue()
 
     def listen(self, listener: socket.socket) -> None:
-        """Each connection has a thread, because browsers open some that they do not use."""
+        """Accepts connections. Each gets its own thread, because browsers open some connections that they never use."""
         with suppress(OSError), listener:
             while True:
                 _start(self._serve, listener.accept()[0])
 
     def read_pasted(self) -> None:
-        """Reads without a buffer, because Python cannot end while a thread waits in the buffer of ``sys.stdin``."""
+        """Reads pasted URLs from standard input. It is unbuffered, because Python cannot exit while a thread waits in the buffer of
+        ``sys.stdin``."""
         with suppress(OSError), open(0, "rb", buffering=0, closefd=False) as lines:
             for line in filter(None, map(bytes.strip, lines)):
                 if response := self._answer_in(line):
@@ -108,7 +116,7 @@ class _Inbox:
                 pass
             status, text = ("200 OK", RECEIVED) if response else ("400 Bad Request", FOREIGN)
             connection.sendall(f"HTTP/1.0 {status}\r\nContent-Type: text/plain\r\n\r\n{text}".encode())
-        if response:  # last, because it ends the process
+        if response:  # last, because the process then exits
             self.responses.put(response)
 
     def _answer_in(self, address: bytes) -> dict[str, str] | None:

@@ -16,11 +16,11 @@ DELETION = {
     ROLES: "Deletes a role. Tokens that are linked to it lose its permissions immediately.",
     AUTH_METHODS: "Deletes an auth method with its binding rules, and all tokens that were created by logging in with it.",
 }
-"""What the commands ``delete`` do, where more than the object itself goes."""
+"""The descriptions of the ``delete`` commands that affect more than the object itself."""
 
 
 def new_parser(kind: Kind, verb: str, description: str) -> Parser:
-    """With the flags that all commands on objects share."""
+    """Returns a parser with the flags that all commands on ACL objects share."""
     parser = Parser(f"acl {kind.path} {verb}", description)
     add_server_flags(parser)
     return parser
@@ -32,7 +32,7 @@ def add_output_flags(parser: Parser) -> None:
 
 
 def add_key_flags(parser: Parser, kind: Kind) -> None:
-    """The flags that say which object is meant."""
+    """Adds the flags that identify an object."""
     if kind.key == "Name":
         parser.value("name", f"The name of the {kind.name}.", metavar="name")
         return
@@ -45,7 +45,7 @@ def add_key_flags(parser: Parser, kind: Kind) -> None:
 
 
 def key_of(options: Namespace, found: AccessObjects, kind: Kind) -> str:
-    """The whole ID of the object that the flags name, or the name of an auth method."""
+    """Returns the full ID of the object that the flags name, or the name of an auth method."""
     if kind.key == "Name":
         return required(options, "name")
     if text := options.id or getattr(options, "accessor_id", ""):
@@ -65,7 +65,7 @@ def required(options: Namespace, name: str) -> str:
 
 
 def show(options: Namespace, kind: Kind, item: Object) -> int:
-    """Prints an object as the flags ask for; returns the exit code."""
+    """Prints an object in the format that the flags select, and returns the exit code."""
     if options.format == "json":
         print_json(item)
     else:
@@ -74,7 +74,7 @@ def show(options: Namespace, kind: Kind, item: Object) -> int:
 
 
 def read(kind: Kind, arguments: Sequence[str]) -> int:
-    """The command ``read`` of a kind of object."""
+    """Runs the ``read`` command for a kind of object."""
     parser = new_parser(kind, "read", f"Shows one {kind.name}.")
     add_key_flags(parser, kind)
     add_output_flags(parser)
@@ -84,7 +84,7 @@ def read(kind: Kind, arguments: Sequence[str]) -> int:
 
 
 def delete(kind: Kind, arguments: Sequence[str]) -> int:
-    """The command ``delete`` of a kind of object."""
+    """Runs the ``delete`` command for a kind of object."""
     parser = new_parser(kind, "delete", DELETION.get(kind, f"Deletes one {kind.name}."))
     add_key_flags(parser, kind)
     options = parser.parse(arguments)
@@ -96,7 +96,7 @@ def delete(kind: Kind, arguments: Sequence[str]) -> int:
 
 
 def list_all(kind: Kind, arguments: Sequence[str]) -> int:
-    """The command ``list`` of a kind of object."""
+    """Runs the ``list`` command for a kind of object."""
     parser = new_parser(kind, "list", f"Lists all {kind.name}s." if kind is not POLICIES else "Lists all policies.")
     if kind is BINDING_RULES:
         parser.value("method", "Only the rules of this auth method.", metavar="name")

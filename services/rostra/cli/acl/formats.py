@@ -1,4 +1,4 @@
-"""How the ``acl`` commands print tokens, policies, roles, auth methods and binding rules: Consul's layout, byte for byte."""
+"""Formats tokens, policies, roles, auth methods and binding rules for the ``acl`` commands, in Consul's layout byte for byte."""
 
 from __future__ import annotations
 
@@ -8,15 +8,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 Object = Mapping[str, Any]
-"""An object as the API answers it."""
+"""An object as the API returns it."""
 
 INDENT = "   "
 TOKEN_COLUMN, METHOD_COLUMN, COLUMN = 18, 15, 14
-"""Where values begin: of tokens, of a single auth method, and of everything else."""
+"""The column at which values start: for tokens, for a single auth method, and for everything else."""
 
 
 def token(token: Object, *, is_detailed: bool, is_listed: bool = False) -> str:
-    """In a list, Consul has the additional line ``Legacy``: whether the token is of the rule language before version 1.4."""
+    """Formats a token. In a list, Consul omits the secret and adds the line ``Legacy``, which marks tokens with the rule syntax before
+    version 1.4."""
     rows = ({"Name": token["Name"]} if token.get("Name") else {}) | {"AccessorID": token["AccessorID"]}
     if not is_listed:
         rows["SecretID"] = token["SecretID"]
@@ -84,7 +85,7 @@ def _fields(rows: Mapping[str, str], column: int = COLUMN) -> str:
 
 
 def _listed(blocks: Iterable[tuple[str, str]]) -> str:
-    """Each object under its name, and an empty line at the end; nothing for no objects."""
+    """Formats each object indented under its name, with an empty line at the end. Returns an empty string for no objects."""
     text = "".join(f"{name}:\n{_indented(block)}" for name, block in blocks)
     return f"{text}\n" if text else ""
 
@@ -116,12 +117,12 @@ def _meta(item: Object, is_detailed: bool) -> dict[str, str]:
 
 
 def _links(item: Object) -> str:
-    """What a token or a role is linked to; a kind of link that it does not have is left out."""
+    """Formats the policies, roles and identities of a token or role. Empty sections are omitted."""
     return "".join(f"{title}:\n{_indented(lines)}" for title, lines in _sections(item) if lines)
 
 
 def _expansion(token: Object) -> str:
-    """The policies and roles of a token that was read with them, and the settings of the server."""
+    """Formats the extra sections of a token that was read with ``-expanded``: its policies, its roles and the server's settings."""
     if "ResolvedByAgent" not in token:
         return ""
     settings = {
@@ -162,7 +163,7 @@ def _boolean(value: bool) -> str:
 
 
 def _time(text: str) -> str:
-    """RFC 3339 as Go prints a time: an offset is also the name of its time zone."""
+    """Converts an RFC 3339 time to Go's default format, in which the offset also serves as the name of the time zone."""
     moment = text.replace("T", " ")
     if moment.endswith("Z"):
         return f"{moment[:-1]} +0000 UTC"

@@ -1,4 +1,4 @@
-"""What a token or a role is linked to: policies, roles, and identities of services and nodes, given by flags."""
+"""The flags that give a token or role its *links*: policies, roles, service identities, node identities and templated policies."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rostra.cli.http_api import Api
 from rostra.errors import BadRequest
 
 Links = dict[str, list[Object]]
-"""By the field of the API, only those that the flags give."""
+"""The links that the flags specify, by the name of the API field. Fields without links are absent."""
 
 FLAGS = {
     "policy-id": ("A policy ID, or a unique prefix of it", "id"),
@@ -26,7 +26,7 @@ FLAGS = {
     ),
     "node-identity": ("The permissions that the agent of this node needs to register it, in this datacenter", "name:datacenter"),
 }
-"""What each flag gives, and what its value is called. All may be repeated."""
+"""The help text and the value placeholder of each flag. All may be repeated."""
 
 
 def add_link_flags(parser: Parser, *, has_roles: bool) -> None:
@@ -39,7 +39,7 @@ def add_link_flags(parser: Parser, *, has_roles: bool) -> None:
 
 
 def add_append_flags(parser: Parser) -> None:
-    """For tokens: flags whose links are added to those that a token has."""
+    """Adds the ``-append-*`` flags, which add links to those that a token already has."""
     for name, (_, metavar) in FLAGS.items():
         parser.values(f"append-{name}", f"Like -{name}, but adds to the token's existing entries.", metavar=metavar)
     parser.value("append-templated-policy", "Like -templated-policy, but adds to the token's existing entries.", metavar="name")
@@ -47,7 +47,7 @@ def add_append_flags(parser: Parser) -> None:
 
 
 def links(options: Namespace, api: Api, prefix: str = "") -> Links:
-    """Those of the flags whose names begin with the prefix. Asks the agent only for IDs that are not whole."""
+    """Returns the links from the flags whose names start with ``prefix``. Queries the agent only to complete partial IDs."""
 
     def given(name: str) -> Sequence[str]:
         texts: Sequence[str] = getattr(options, prefix + name, ())
@@ -65,7 +65,7 @@ def links(options: Namespace, api: Api, prefix: str = "") -> Links:
 
 
 def required_links(options: Namespace, api: Api, what: str, *, has_roles: bool) -> Links:
-    """As ``links``; at least one must be given."""
+    """Returns the links from the flags. Raises ``BadRequest`` if there are none."""
     if given := links(options, api):
         return given
     flags = "-policy-name, -policy-id, " + ("-role-name, -role-id, " if has_roles else "") + "-service-identity, or -node-identity"
@@ -73,7 +73,7 @@ def required_links(options: Namespace, api: Api, what: str, *, has_roles: bool) 
 
 
 def merge(current: Sequence[Object], given: Sequence[Object]) -> list[Object]:
-    """The links that there are, and those that are given. One that is given replaces that of the same name."""
+    """Returns the current links merged with the given ones. A given link replaces a current one with the same name."""
     merged = [*current]
     for link in given:
         place = next((place for place, old in enumerate(merged) if _is_same(old, link)), len(merged))
@@ -87,7 +87,7 @@ def _is_same(old: Object, new: Object) -> bool:
 
 
 def variable(text: str) -> tuple[str, str]:
-    """``name:value`` or ``name=value``, as the API spells the name."""
+    """Parses ``name:value`` or ``name=value``, and capitalizes the name as the API expects."""
     found = re.fullmatch(r"(\w+)[:=](.*)", text, re.DOTALL)
     if found is None:
         raise ValueError(f'missing ":" in {text!r}')
@@ -95,7 +95,7 @@ def variable(text: str) -> tuple[str, str]:
 
 
 def templates_in(path: str) -> list[Object]:
-    """The templated policies in a file of HCL or JSON, which has a block ``TemplatedPolicy "NAME" { VARIABLES }`` for each."""
+    """Returns the templated policies in an HCL or JSON file, which has a block ``TemplatedPolicy "NAME" { VARIABLES }`` for each."""
     from rostra.common.text.document import Node, SyntaxProblem, Table, read_hcl
 
     def blocks(node: Node) -> Iterator[Table]:

@@ -1,5 +1,7 @@
-"""Tokens, policies, roles, auth methods and binding rules as the ``acl`` commands see them, over ``/v1/acl``
-(https://developer.hashicorp.com/consul/api-docs/acl)."""
+"""The client that the ``acl`` commands use to read and write tokens, policies, roles, auth methods and binding rules.
+
+It calls ``/v1/acl`` (https://developer.hashicorp.com/consul/api-docs/acl).
+"""
 
 from __future__ import annotations
 
@@ -15,21 +17,26 @@ from rostra.errors import UNKNOWN_TOKEN, BadRequest, NotFound
 ID_LENGTH = 36
 SHOWN_LENGTH = 8
 ANONYMOUS = "00000000-0000-0000-0000-000000000002"
-"""The accessor ID of the token that stands for requests without one; the commands also take ``anonymous``."""
+"""The accessor ID of the token that applies to requests without a token. The commands also accept the word ``anonymous``."""
 
 Object = dict[str, Any]
 
 
 class Kind(NamedTuple):
-    """A kind of object: what texts call it, the last part of its path and of the path of its list, the field that identifies it, and how
-    it is printed, alone and in a list."""
+    """A kind of ACL object."""
 
     name: str
+    """Its name in messages."""
     path: str
+    """The last segment of the URL path of one object."""
     list_path: str
+    """The last segment of the URL path of the list."""
     text: Callable[..., str]
+    """Formats one object."""
     list_text: Callable[..., str]
+    """Formats a list of objects."""
     key: str = "ID"
+    """The field that identifies an object."""
     has_unique_name: bool = False
 
 
@@ -41,7 +48,7 @@ BINDING_RULES = Kind("binding rule", "binding-rule", "binding-rules", formats.bi
 
 
 class AccessObjects:
-    """The objects of one kind behind one agent. Raises the errors of ``Api``, and ``NotFound`` for what does not exist."""
+    """A client for the ACL objects of one kind. Raises the errors of ``Api``, and ``NotFound`` for an object that does not exist."""
 
     def __init__(self, api: Api, kind: Kind) -> None:
         self._api = api
@@ -76,7 +83,7 @@ class AccessObjects:
         self._api.change("DELETE", self._path(key), f'deleting {self._kind.name} "{self._shown(key)}"')
 
     def whole_id(self, text: str) -> str:
-        """The ID that begins with the text. Only this one may begin so."""
+        """Returns the full ID for an ID prefix, which must match exactly one object."""
         if self._kind is TOKENS and text == "anonymous":
             return ANONYMOUS
         if len(text) == ID_LENGTH:
@@ -85,7 +92,7 @@ class AccessObjects:
         return self._only(items, f"ID with prefix: {self._shown(text)}")
 
     def id_of(self, name: str) -> str:
-        """The ID of the object with this name. Two names never differ only in case."""
+        """Returns the ID of the object with this name. Names are unique regardless of case."""
         return self._only((item for item in self._found() if item["Name"].lower() == name.lower()), f"with name {name}")
 
     def _found(self) -> Iterable[Object]:
@@ -104,7 +111,7 @@ class AccessObjects:
         return f"determining {self._kind.name} ID"
 
     def _shown(self, key: str) -> str:
-        """The key for an error. Of the ID of a token only the beginning is shown: the user may have given the secret by mistake."""
+        """Returns the key for an error message. A token's ID is truncated, because the user may have given the secret by mistake."""
         return key[:SHOWN_LENGTH] + "..." if self._kind is TOKENS and len(key) > SHOWN_LENGTH and key != ANONYMOUS else key
 
     def _path(self, key: str) -> str:
@@ -116,5 +123,5 @@ class AccessObjects:
 
 
 def objects(options: Namespace, kind: Kind) -> AccessObjects:
-    """Those behind the agent that the flags name."""
+    """Returns a client for this kind of object at the agent that the flags name."""
     return AccessObjects(Api(options), kind)

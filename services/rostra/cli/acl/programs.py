@@ -1,5 +1,7 @@
-"""The programs that ``rostra grant -program`` knows: their permissions and their settings. A program is listed only if a test runs it with
-these permissions."""
+"""The applications that ``rostra grant -program`` supports, each with its ACL rules and a snippet for its configuration file.
+
+An application is listed only if a test runs it with these permissions.
+"""
 
 from __future__ import annotations
 
@@ -14,16 +16,16 @@ from rostra.errors import BadRequest
 
 LOCAL_AGENT: Final = "http://127.0.0.1:8500"
 FLAGS: Final = ("for", "prefix", "nodes")
-"""The flags whose meaning depends on the program."""
+"""The flags whose meaning depends on the application."""
 PLACEHOLDER: Final = "TOKEN"
-"""Stands for the token in settings, which are printed."""
+"""Replaces the token in the settings, because they are printed."""
 _VALUE: Final = re.compile(r"[\w.-]+(/[\w.-]+)*", re.ASCII)
-"""Needs no escaping in rules, or in any program's settings."""
+"""The allowed flag values. They need no escaping in rules or in any application's settings."""
 _VALUE_MAX: Final = 128
 
 
 class Parameter(NamedTuple):
-    """What a flag of ``FLAGS`` means to a program. The flag is required if it has no default and no entry in ``_WITH_FLAG``."""
+    """What a flag of ``FLAGS`` means to an application. The flag is required if it has no default and no entry in ``_WITH_FLAG``."""
 
     meaning: str
     default: str = ""
@@ -32,22 +34,27 @@ class Parameter(NamedTuple):
 
 
 class Program(NamedTuple):
-    """Rules and settings are templates of the ``FLAGS``, the agent's address, ``$folder`` (``$for`` without a last slash) and
-    ``$label`` (``$for``, or else ``$prefix``, as a DNS label)."""
+    """The rules and settings for one application, as string templates.
+
+    The variables are the ``FLAGS``, the agent's ``$address``, ``$host`` and ``$port``, ``$folder`` (``$for`` without a trailing slash) and
+    ``$label`` (``$for``, or else ``$prefix``, as a DNS label).
+    """
 
     parameters: Mapping[str, Parameter]
     write: Sequence[str]
+    """The resources that the application may write."""
     read: Sequence[str]
     excess: str
-    """What the token can do beyond its purpose."""
+    """Describes what the token permits beyond the application's needs."""
     file: str
+    """Where the settings belong."""
     settings: str
     listed: Sequence[str] = ()
-    """Prefixes that the program reads as a whole. With ``enable_key_list_policy``, the right to read is not enough for that."""
+    """The prefixes that the application reads recursively. With ``enable_key_list_policy``, read permission is not enough for that."""
 
 
 class Recipe(NamedTuple):
-    """A program's texts, filled in."""
+    """The texts for one application, with all variables substituted."""
 
     rules: str
     excess: str
@@ -121,7 +128,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
     "prometheus": Program(
         parameters={"for": Parameter("the datacenter")},
         write=(),
-        read=(_SERVICES, _NODES, _AGENTS),  # It asks its agent for the name of the datacenter.
+        read=(_SERVICES, _NODES, _AGENTS),  # It queries its agent for the name of the datacenter.
         excess=_READ_AGENTS,
         file="prometheus.yml",
         settings="""
@@ -200,7 +207,7 @@ _WITH_FLAG: Final[Mapping[tuple[str, str], Program]] = {
             service_registration "consul" { address = "$address", token = "TOKEN", service = "$label" }""",
     ),
 }
-"""What replaces a program if this optional flag is given."""
+"""The variant of an application that applies if this optional flag is given."""
 
 _WIDE_TERRAFORM: Final = _TERRAFORM._replace(
     parameters={"for": _TERRAFORM.parameters["for"]._replace(keeps_last_slash=False)},
@@ -214,11 +221,12 @@ _WIDE: Final[Mapping[str, Program]] = {
     "opentofu": _WIDE_TERRAFORM,
     "terraform": _WIDE_TERRAFORM,
 }
-"""The programs to which version 0.5 gave more. Their rules must stay as they are: stored policies are compared with them."""
+"""The wider permissions that version 0.5 granted to some applications. These rules must not change, because stored policies are compared
+with them."""
 
 
 def recipe_of(name: str, flags: Mapping[str, str], agent: Agent, *, is_wide: bool = False) -> Recipe:
-    """Fills in a program's texts. ``flags`` has those of ``FLAGS`` that were given. Raises ``BadRequest``."""
+    """Returns an application's rules and settings. ``flags`` holds those of ``FLAGS`` that were given. Raises ``BadRequest``."""
     program = _WIDE[name] if is_wide and name in _WIDE else PROGRAMS[name]
     for flag in flags:
         program = _WITH_FLAG.get((name, flag), program)
@@ -240,7 +248,7 @@ def recipe_of(name: str, flags: Mapping[str, str], agent: Agent, *, is_wide: boo
 
 
 def listing() -> str:
-    """One line for each program, with its flags."""
+    """Returns one line for each application, with its flags."""
     lines = []
     for name, program in PROGRAMS.items():
         flags = (
@@ -254,7 +262,7 @@ def listing() -> str:
 def _checked(name: str, flag: str, parameter: Parameter, value: str) -> str:
     ending = "/" if parameter.keeps_last_slash and value.endswith("/") else ""
     if parameter.is_path:
-        value = value.strip("/")  # Patroni's namespace is written "/service/", but no key begins with a slash.
+        value = value.strip("/")  # Patroni's namespace is written "/service/", but no key starts with a slash.
     if not value:
         raise BadRequest(f"-program {name} needs -{flag} with {parameter.meaning}", field=flag)
     if len(value) > _VALUE_MAX or not _VALUE.fullmatch(value) or ("/" in value and not parameter.is_path):

@@ -1,5 +1,5 @@
-"""One module a command. Each offers ``run(arguments)``: parse the flags, ask the agent, print. It returns the exit code, or nothing for 0.
-The short commands of a group share a module: ``run_create``, ``run_read`` and so on.
+"""One module for each command. Its function ``run(arguments)`` parses the flags, calls the agent and prints the result.
 
-What goes wrong is raised as a ``RostraError``, which ``rostra.cli.main`` prints as one line.
+``run`` returns the exit code, or None for 0. The short commands of a group share a module: ``run_create``, ``run_read`` and so on. Failures
+are raised as ``RostraError``, which ``rostra.cli.main`` prints as one line.
 """

@@ -1,4 +1,4 @@
-"""``rostra acl auth-method``: whose credentials ``rostra login`` takes."""
+"""``rostra acl auth-method``: manages auth methods, which define the external credentials that ``rostra login`` accepts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ run_delete = partial(common_commands.delete, AUTH_METHODS)
 run_list = partial(common_commands.list_all, AUTH_METHODS)
 
 KUBERNETES = {"kubernetes-host": "Host", "kubernetes-ca-cert": "CACert", "kubernetes-service-account-jwt": "ServiceAccountJWT"}
-"""The flags that stand for fields of ``Config``, for methods of the type ``kubernetes``."""
+"""Maps flags to the fields of ``Config``, for methods of the type ``kubernetes``."""
 
 
 def run_create(arguments: Sequence[str]) -> int:
@@ -80,7 +80,7 @@ def _add_content_flags(parser: Parser) -> None:
 
 
 def _fields(options: Namespace) -> Object:
-    """The fields that the flags give."""
+    """Returns the API fields that the flags set."""
     texts = {"Description": options.description, "DisplayName": options.display_name, "TokenLocality": options.token_locality}
     texts["TokenNameFormat"] = options.token_name_format
     given: Object = {field: text for field, text in texts.items() if text}

@@ -1,4 +1,4 @@
-"""``rostra acl binding-rule``: what a token gets that is created by logging in."""
+"""``rostra acl binding-rule``: manages binding rules, which decide the permissions of a token that is created by a login."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ run_delete = partial(common_commands.delete, BINDING_RULES)
 run_list = partial(common_commands.list_all, BINDING_RULES)
 
 FIELDS = {"description": "Description", "bind_type": "BindType", "bind_name": "BindName", "selector": "Selector"}
-"""The fields of the API that the flags give."""
+"""Maps flags to the fields of the API."""
 
 
 def run_create(arguments: Sequence[str]) -> int:
@@ -82,6 +82,6 @@ def _add_content_flags(parser: Parser) -> None:
 
 
 def _fields(options: Namespace) -> Object:
-    """The fields that the flags give."""
+    """Returns the API fields that the flags set."""
     given = {field: value for name, field in FIELDS.items() if (value := getattr(options, name))}
     return {**given, "BindVars": dict(options.bind_vars)} if options.bind_vars else given

@@ -1,4 +1,4 @@
-"""``rostra acl bootstrap``."""
+"""``rostra acl bootstrap``: creates the initial management token."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _secret_in(path: str) -> str:
-    """The secret in a file, or on standard input. No error repeats it."""
+    """Returns the secret from a file or from standard input. Error messages never include it."""
     if is_uuid(path) and not os.path.exists(path):
         raise BadRequest('Error loading the secret: the argument must be a file that contains it, or "-"', field="FILE")
     secret = text_of(path if path == "-" else f"@{path}", "the secret").strip()

@@ -1,4 +1,4 @@
-"""``rostra acl explain``: why a request is allowed or denied."""
+"""``rostra acl explain``: shows why a request is allowed or denied."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def _explained(response: Mapping[str, Any], request: str) -> str:
 
 
 def _decision(decision: Mapping[str, Any], *, request_is_allowed: bool) -> str:
-    """The right that is needed and what is granted; below it the rule that says so, and what follows."""
+    """Formats one authorization check: the required and the granted access, the deciding rule, and the consequence of a denial."""
     granted = {"": "nothing", "deny": "nothing"}.get(decision["Granted"], decision["Granted"])
     lines = [f"{_subject(decision)}: needs {decision['Access']}, has {granted}"]
     if decision.get("Rule"):
@@ -77,7 +77,10 @@ def _decision(decision: Mapping[str, Any], *, request_is_allowed: bool) -> str:
 
 
 def _subject(decision: Mapping[str, Any]) -> str:
-    """``key "app/x"``; ``every node`` for a request that is about all, or about a name that only its body has."""
+    """Returns the resource of a check, such as ``key "app/x"``.
+
+    The result is like ``every node`` if the request concerns all of them, or if the name is only in the request's body.
+    """
     resource, name = decision["Resource"], decision.get("Name")
     if not decision.get("Prefix"):
         return f'{resource} "{name}"' if name else resource

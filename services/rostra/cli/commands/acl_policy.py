@@ -1,4 +1,4 @@
-"""``rostra acl policy``: named sets of rules."""
+"""``rostra acl policy``: manages policies, which are named sets of rules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``rostra acl role``: policies and identities under one name, to be given to tokens together."""
+"""``rostra acl role``: manages roles, which are named sets of policies and identities that can be assigned to tokens."""
 
 from __future__ import annotations
 

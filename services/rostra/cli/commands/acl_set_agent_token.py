@@ -1,4 +1,4 @@
-"""``rostra acl set-agent-token``."""
+"""``rostra acl set-agent-token``: sets one of the tokens that an agent uses for its own requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``rostra acl templated-policy``: the templates of rules that every agent has."""
+"""``rostra acl templated-policy``: lists, shows and previews the built-in policy templates."""
 
 from __future__ import annotations
 

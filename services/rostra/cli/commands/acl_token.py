@@ -1,4 +1,4 @@
-"""``rostra acl token``: what requests identify themselves with."""
+"""``rostra acl token``: creates, reads, clones, updates, lists and deletes ACL tokens."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ MERGED = {
     "NodeIdentities": "merge-node-identities",
     "TemplatedPolicies": "merge-templated-policies",
 }
-"""The flags that keep the links which a token has, by the field of the API."""
+"""For each API field with links (policies, roles or identities), the flag that keeps the token's existing links on an update."""
 
 
 def run_create(arguments: Sequence[str]) -> int:
@@ -130,14 +130,14 @@ def run_update(arguments: Sequence[str]) -> int:
 
 
 def _link(token: Object, given: Links, appended: Links, options: Namespace) -> list[str]:
-    """Changes the links of the token as the flags say. Returns the fields that are empty now without a word about them in the flags."""
+    """Updates the token's links according to the flags. Returns the fields that became empty because no flag mentioned them."""
     lost = []
     for field, flag in MERGED.items():
         current = token.pop(field, None) or []
         is_untouched = field not in given and bool(appended or options.name)
         keeps = is_untouched or field in appended or getattr(options, flag.replace("-", "_"))
         if linked := merge(current if keeps else (), [*given.get(field, ()), *appended.get(field, ())]):
-            token[field] = linked  # an older server does not know the newest kinds, not even empty ones
+            token[field] = linked  # empty fields are omitted, because an older server does not know the newest ones
         elif current:
             lost.append(field)
     return lost

@@ -1,4 +1,4 @@
-"""``rostra catalog datacenters``, ``nodes`` and ``services``."""
+"""``rostra catalog datacenters``, ``nodes`` and ``services``: list the contents of the catalog."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ SHORT_ID_LENGTH = 8
 
 Node = Mapping[str, Any]
 TAGS_GAP = 6
-"""Spaces between the longest name and the tags. Consul also cuts the spaces at the very end of the list."""
+"""Spaces between the longest name and the tags. Consul also trims the spaces at the very end of the list."""
 
 
 def run_datacenters(arguments: Sequence[str]) -> None:
@@ -49,7 +49,7 @@ def run_nodes(arguments: Sequence[str]) -> None:
 
 
 def _nodes(options: Namespace) -> list[Node]:
-    """The API's nodes, or the instances of the service, each with its node: a node that runs two is listed twice, as in Consul."""
+    """Returns the nodes, or with ``-service`` the node of each instance. A node with two instances is listed twice, as in Consul."""
     query: dict[str, str | Sequence[str]] = {name: value for name in ("filter", "near") if (value := getattr(options, name))}
     if options.node_meta:
         query["node-meta"] = [f"{key}:{value}" for key, value in options.node_meta]
@@ -96,7 +96,7 @@ def run_services(arguments: Sequence[str]) -> None:
 
 
 def _services(options: Namespace) -> Mapping[str, list[str]]:
-    """Tags by service name."""
+    """Returns the tags of each service, by service name."""
     query = {"node-meta": [f"{key}:{value}" for key, value in options.node_meta]} if options.node_meta else {}
     api = Api(options, prints_lists=True)
     if not options.node:

@@ -1,4 +1,4 @@
-"""``rostra changes``: what happened to nodes, services, checks and keys."""
+"""``rostra changes``: shows what happened to nodes, services, checks and keys."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LAST_MS: Final = 3_600_000
 FOLLOW_S: Final = 1.0
 RETRY_S: Final = 5.0
 OVERLAP_MS: Final = 5000
-"""Each look for new changes begins this long before the last known one, because the clocks of two leaders differ a little."""
+"""Each poll starts this long before the time of the previous one, because the clocks of two leaders can differ slightly."""
 KINDS: Final = ("node", "service", "check", "key")
 AUTHORS: Final = {"anonymous": "by anonymous", "agent": "by the agent", "leader": "by the leader", "expiry": "by the expiry of a session"}
 
@@ -58,12 +58,12 @@ def run(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     if options.last < 0 or (options.last and options.since):
         raise BadRequest("rostra changes: -last is a positive duration, and cannot be used with -since", field="last")
-    with suppress(KeyboardInterrupt):  # the way to end -follow
+    with suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to stop -follow
         _show(Api(options), options)
 
 
 def _show(api: Api, options: Namespace) -> None:
-    """Prints the changes that are asked for, and with ``-follow`` all further ones."""
+    """Prints the changes that the flags select, and with ``-follow`` all further ones."""
     wanted = {name: getattr(options, name) for name in ("service", "node", "kind") if getattr(options, name)}
     if options.arguments:
         wanted["q"] = options.arguments[0]
@@ -93,7 +93,7 @@ def _show(api: Api, options: Namespace) -> None:
 
 
 def _follow(api: Api, wanted: Mapping[str, str], newest: Mapping[str, Any], format: str) -> NoReturn:  # noqa: A002 (the flag)
-    """Prints the changes after the response ``newest``. What fails on the way is tried again."""
+    """Polls for the changes after the response ``newest``, and prints them. Failed requests are retried."""
     index, seen_ms, limited = newest["index"], newest["now_ms"], limits(newest)
     while True:
         time.sleep(FOLLOW_S)
@@ -118,7 +118,8 @@ def _ask(api: Api, query: Mapping[str, str]) -> list[Mapping[str, Any]]:
 
 
 def _in_order(parts: Sequence[Mapping[str, Any]]) -> list[Row]:
-    """The changes of a response, the newest last. Those of one log entry stay in their order: a node comes before what is on it."""
+    """Returns the changes of all pages, the newest last. Changes of one log entry keep their order, so a node precedes its services and
+    checks."""
     return sorted((row for part in parts for row in part["rows"]), key=lambda row: int(row["index"]))
 
 
@@ -132,20 +133,24 @@ def _print(rows: Sequence[Row], format: str) -> None:  # noqa: A002 (the flag)
 
 
 def _print_restore(restore: Row, format: str) -> None:  # noqa: A002 (the flag)
-    """A restore can change anything, so no filter hides it. It is not among the objects that programs get."""
+    """Prints that the catalog was restored. No filter hides this, because a restore can change anything. With JSON, it goes to standard
+    error."""
     text = f"{clock(restore['time_ms'])}  catalog: restored from a backup{_author(restore)}"
     (complain if format == "json" else print_line)(text)
 
 
 def line(row: Row) -> str:
-    """A change as a sentence."""
+    """Formats a change as one line."""
     detail = f": {text}" if (text := first_line(row["detail"])) and row["kind"] != "key" else ""
     instances = f" ({row['instances']} instances)" if row["instances"] > 1 and row["kind"] != "service" else ""
     return f"{clock(row['time_ms'])}  {_maintenance(row) or f'{_subject(row)}: {_happened(row)}'}{instances}{detail}{_author(row)}"
 
 
 def _author(row: Row) -> str:
-    """Who caused it. Empty if the token may not know. An agent of version 0.2 has no field ``by``, one of 0.3 no name."""
+    """Formats the author of a change. Returns an empty string if the token may not see it.
+
+    An agent of version 0.2 sends no field ``by``, and one of version 0.3 sends no name.
+    """
     by = row.get("by")
     if not by or not by["kind"]:
         return ""
@@ -159,7 +164,7 @@ def _author(row: Row) -> str:
 
 
 def _maintenance(row: Row) -> str:
-    """What happened if a person took an instance or a node out of use, which is a check in the catalog; else empty."""
+    """Describes the start or end of maintenance, which the catalog stores as a check. Returns an empty string for any other change."""
     begins = "maintenance ends" if row["removed"] else "maintenance begins"
     match row["kind"], row["id"].partition(":"):
         case "check", (node, "", "") if node == NODE_CHECK:
@@ -171,7 +176,7 @@ def _maintenance(row: Row) -> str:
 
 
 def _subject(row: Row) -> str:
-    """What changed. Of several like changes, only what they have in common is in the row."""
+    """Describes what changed. A row that groups similar changes has only the fields that they share."""
     name, count = row["id"], row["count"]
     if row["kind"] == "key" and row["detail"] == "prefix":
         return f'{count} keys that begin with "{name}"'

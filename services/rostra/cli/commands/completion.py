@@ -1,4 +1,4 @@
-"""``rostra completion``: the script with which a shell completes rostra's commands, flags and values."""
+"""``rostra completion``: prints the script with which a shell completes rostra's commands, flags and values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""``rostra explain``: which instances of a service DNS answers contain, and why not the others."""
+"""``rostra explain``: shows which instances of a service are in DNS answers, and why the others are left out.
+
+The instances and the reasons come from the web console's API, as one row for each instance. The command then has the agent resolve the DNS
+name, to confirm the result.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +25,11 @@ HEADER: Final = ("Instance", "Node", "Address", "In DNS", "Since", "Reason")
 TRIES: Final = 10
 PAUSE_S: Final = 0.5
 SIMILAR: Final = 3
-"""Most names that are shown for an unknown one."""
+"""The maximum number of similar names that are suggested for an unknown service."""
 MEMBER_CHECK: Final = "serfHealth"
-"""Each node with an agent has it."""
+"""The check that every node with an agent has."""
 LIMIT: Final = "limit"
-"""The reason that is the same for all instances."""
+"""The reason for an answer that is too small for all instances. It applies to all of them, so it is shown once in the summary."""
 UNKNOWN: Final = "unknown"
 REASONS: Final = {
     "no_address": 'the address "{detail}" is neither an IP address nor a host name',
@@ -42,7 +46,7 @@ REASONS: Final = {
     LIMIT: "{detail}",
     "same_address": "another instance has the same address and port",
 }
-"""The reasons of the API (``dns.proto``) that no check causes."""
+"""The text for each reason code of the API (``dns.proto``), except the reasons that a check causes."""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -74,12 +78,15 @@ def run(arguments: Sequence[str]) -> int:
 
 
 class _Service(NamedTuple):
-    """What the agent knows of a service. ``first`` is the first part of its list."""
+    """The agent's data about a service."""
 
     name: str
     first: Mapping[str, Any]
+    """The first page of the API's response, which also has the fields about the service as a whole."""
     rows: list[Row]
+    """One row for each instance."""
     refused: Sequence[Mapping[str, str]]
+    """The registrations of this service that the agent could not write to the catalog."""
 
     @property
     def exists(self) -> bool:
@@ -87,7 +94,8 @@ class _Service(NamedTuple):
 
 
 def _explain(api: Api, name: str, options: Namespace) -> int:
-    """A service with exactly this name comes first, even if the name looks like a DNS name."""
+    """Explains a service name or a DNS name, and returns the exit code. A service with exactly this name takes precedence over a DNS
+    name."""
     service = _service(api, name, options.datacenter)
     can_look_up = service.first.get("dns_lookups", False)
     if service.exists and can_look_up and any(map(_is_answered, service.rows)):
@@ -106,14 +114,14 @@ def _explain(api: Api, name: str, options: Namespace) -> int:
 
 
 def _service(api: Api, name: str, datacenter: str) -> _Service:
-    """``datacenter`` is empty for the agent's own."""
+    """Fetches the instances of a service. An empty ``datacenter`` means the agent's own."""
     parts = _explained(api, {"service": name, **({"dc": datacenter} if datacenter else {})})
     rows = list({(row["node"], row["id"]): row for part in parts for row in part["rows"]}.values())
     return _Service(name, parts[0], rows, [] if datacenter else refused_entries(api, name))
 
 
 def _named(api: Api, name: str, found: Lookup) -> _Service:
-    """Returns the service that a DNS name selects. What DNS takes for a tag may be a part of a service name with dots."""
+    """Returns the service that a DNS name selects. The label that DNS parses as a tag may be part of a service name with dots."""
     datacenter = found["datacenter"] if found["is_remote"] else ""
     service = _service(api, found["subject"], datacenter)
     if not service.exists and found["tag"] and (dotted := _service(api, f"{found['tag']}.{found['subject']}", datacenter)).exists:
@@ -153,8 +161,10 @@ def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -
 
 
 def _explained(api: Api, query: Mapping[str, str]) -> Sequence[Mapping[str, Any]]:
-    """Returns the instances with what DNS says about them. For thousands of instances, the first explanation takes the agent longer than
-    it waits for it."""
+    """Returns the pages of instances with their DNS status.
+
+    Retries while the status is missing: for thousands of instances, the agent responds before its first calculation has finished.
+    """
     for _ in range(TRIES):
         parts = list(answers(api, "instances", query, "explaining the service", continued_by="after"))
         if all(not part["rows"] or any(row["dns"] for row in part["rows"]) for part in parts):
@@ -164,8 +174,8 @@ def _explained(api: Api, query: Mapping[str, str]) -> Sequence[Mapping[str, Any]
 
 
 def _unknown(api: Api, service: str, datacenter: str) -> str:
-    """Says that there is no such service, and which ones have a similar name."""
-    import difflib  # only a mistake pays for it
+    """Returns the message that there is no such service, with suggestions of similar names."""
+    import difflib  # imported lazily, to keep startup fast
 
     known = {
         name.lower(): name for name in api.get("/v1/catalog/services", "listing services", dict, {"dc": datacenter} if datacenter else {})
@@ -190,12 +200,13 @@ def _is_answered(row: Row) -> bool:
 
 
 def _reason(row: Row) -> str:
-    """The reason why not every response has the instance, as a word; empty: every response has it."""
+    """Returns the code of the reason why some DNS answers lack the instance, or an empty string if all contain it."""
     return UNKNOWN if row["dns"] is None else str(row["dns"]["reason"])
 
 
 def _about_runs(row: Row, shown: str = "") -> list[str]:
-    """Says who runs the checks that are defined in the catalog, or why no agent does. Omits a reason that is in ``shown``."""
+    """Returns notes on which agent runs the checks that are defined in the catalog, or why none does. Omits a reason that is already in
+    ``shown``."""
     names: dict[tuple[str, str], list[str]] = {}
     for check in row["checks"]:
         if who := "no agent" if check.get("not_run") else check.get("runner"):
@@ -221,7 +232,7 @@ def _cells(row: Row, now_ms: int) -> list[str]:
 
 
 def _state(check: Mapping[str, Any], state: str) -> str:
-    """What is wrong with the check, and the first line of its output."""
+    """Describes a failing check, with the first line of its output."""
     if check["id"] == NODE_CHECK or check["id"].startswith(SERVICE_CHECK):
         text, output = f"{'its node is ' if check['of_node'] else ''}in maintenance", check["notes"]
     else:

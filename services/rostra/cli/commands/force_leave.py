@@ -1,4 +1,4 @@
-"""``rostra force-leave``: declare a member that will not come back as left."""
+"""``rostra force-leave``: marks a member that will not return as left."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rostra.errors import BadRequest, RostraError
 
 FORBIDDEN: Final = 403
 ASK_S: Final = 2.0
-"""Operators repair a cluster without a leader with this command, so it does not wait for one."""
+"""Short, because operators use this command to repair a cluster without a leader, and it must not wait for one."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -42,7 +42,7 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def _is_member(api: Api, name: str) -> bool | None:
-    """Whether a leader lists the node as admitted. None: the token may not know."""
+    """Whether the leader lists the node as admitted to a secure cluster. Returns None if the token may not read that list."""
     try:
         response = api.ask("GET", "/v1/acl/nodes", "listing the nodes", timeout_s=ASK_S)
     except Refused as error:

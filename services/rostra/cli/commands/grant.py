@@ -1,4 +1,5 @@
-"""``rostra grant``: writes one file with all that a person or a program needs: an address, the authority and a token."""
+"""``rostra grant``: creates a token for a user or an application, and writes it to a file with the agent's address and the CA
+certificate."""
 
 from __future__ import annotations
 
@@ -33,9 +34,9 @@ service_prefix "" { policy = "read" }
 session_prefix "" { policy = "read" }
 query_prefix "" { policy = "read" }
 """
-"""Without the keyring, tokens, keys and events: these may have secrets."""
+"""The rules of the default read-only policy. They exclude the keyring, tokens, keys and events, which may contain secrets."""
 DIRECTORY: Final = ".config/rostra"
-"""For the authority, in the person's home directory."""
+"""Where the generated script stores the CA certificate, relative to the user's home directory."""
 HTTPS_PORT: Final = 8501
 NOT_SERVED: Final = 501
 PROBE_S: Final = 3.0
@@ -49,13 +50,15 @@ _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-
 
 
 class Way(NamedTuple):
-    """How a person reaches an agent. ``server_name`` is empty if the certificate has the host of ``url``. ``console`` is the console's
-    address, or says why there is none."""
+    """The settings with which a user connects to an agent."""
 
     url: str
     authorities: str = ""
+    """The CA certificates in PEM."""
     server_name: str = ""
+    """The TLS server name to expect. Empty if the certificate is valid for the host in ``url``."""
     console: str = "not checked"
+    """The URL of the web console, or the reason why there is none."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -184,7 +187,7 @@ def _new_path(name: str, options: Namespace) -> str:
 
 
 def _issue(api: Api, wish: Object, name: str, way: Way, path: str) -> dict[str, str]:
-    """Creates the token and its file, or neither. Returns the facts to print."""
+    """Creates both the token and its file, or neither. Returns the labelled lines to print."""
     tokens = AccessObjects(api, TOKENS)
     token = tokens.create(wish)
     undo = f"rostra acl token delete -id {token['AccessorID']}"
@@ -245,7 +248,10 @@ def _checked(address: str) -> Agent:
 
 
 def _way(api: Api, given: Agent | None) -> Way:
-    """Tries the addresses as the person would. One that is given may be closed to this machine, so its failure is only a warning."""
+    """Returns the first address that works with the settings that the user will have.
+
+    An address from ``-addr`` may be unreachable from this machine, so its failure is only a warning.
+    """
     if given is not None and not given.is_tls:
         return Way(given.url)
     own = api.get("/v1/agent/self", "reading the agent's addresses", dict)
@@ -264,8 +270,11 @@ def _way(api: Api, given: Agent | None) -> Way:
 
 
 def _authorities(api: Api) -> str:
-    """Those that the cluster issues with, and those of ``-ca-file``, unless an earlier grant has written that file: it may have a retired
-    one. Only certificates, because the text goes into a script."""
+    """Returns the cluster's CA certificates, plus those in ``-ca-file``.
+
+    That file is skipped if an earlier grant wrote it, because it may contain a retired CA. Everything but certificates is removed, because
+    the text goes into a shell script.
+    """
     response = api.ask("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
     texts = [each["RootCert"] for each in json.loads(response.body)["Roots"]] if response.status == OK else []
     if api.settings.ca_file and not (texts and f"/{DIRECTORY}/authority-" in api.settings.ca_file):
@@ -274,7 +283,7 @@ def _authorities(api: Api) -> str:
 
 
 def _candidates(api: Api, own: Object) -> Iterator[str]:
-    """The address that this command uses, this agent's HTTPS port, and the usual port of the servers."""
+    """Yields the URLs to try: the one that this command uses, this agent's HTTPS port, and the usual HTTPS port of each server."""
     configuration, used = own["DebugConfig"], api.settings.agent
     advertised = configuration.get("AdvertiseAddrLAN", "")
     if used.is_tls and not _is_loopback(used.host):
@@ -292,7 +301,11 @@ def _candidates(api: Api, own: Object) -> Iterator[str]:
 
 
 def _probed(way: Way, server_names: Sequence[str]) -> Way:
-    """Sends no token. Returns the way with the first name that the certificate has, and with the console. Raises ``Unavailable``."""
+    """Connects without a token. Returns the endpoint with the first server name that its certificate is valid for, and with the console's
+    URL.
+
+    Raises ``Unavailable``.
+    """
     failures = []
     with tempfile.NamedTemporaryFile("w", delete=False) as file:
         file.write(way.authorities)
@@ -315,8 +328,10 @@ def _probed(way: Way, server_names: Sequence[str]) -> Way:
 
 
 def _script(name: str, way: Way, secret: str, undo: str) -> str:
-    """For any POSIX shell. Programs take the authority only from a file, so the script writes one. It unsets the variables that would
-    override its own."""
+    """Returns the content of NAME.env, a script for any POSIX shell.
+
+    Clients read CA certificates only from a file, so the script writes one. It unsets the variables that would override its own.
+    """
     lines = [
         f"# Access to a rostra cluster for {name}. This file is a secret. Load it with: . FILE",
         f"# Console: {way.console}",

@@ -1,4 +1,4 @@
-"""``rostra info``: an agent's counters, in sections."""
+"""``rostra info``: prints an agent's counters, in sections."""
 
 from __future__ import annotations
 

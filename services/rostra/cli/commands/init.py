@@ -1,4 +1,4 @@
-"""``rostra init``: the secrets of a new cluster, before any agent runs."""
+"""``rostra init``: generates the secrets of a new cluster, before any agent runs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from rostra.errors import BadRequest, Conflict, Unavailable
 
 ADMISSION_PORT: Final = 8303
 NAME_MAX: Final = 64
-"""Of the common name in a certificate (RFC 5280, appendix A.1)."""
+"""The maximum length of the common name in a certificate (RFC 5280, appendix A.1)."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -75,7 +75,7 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def server_addresses(values: Sequence[str]) -> tuple[str, ...]:
-    """The admission ports that the flag ``-servers`` names."""
+    """Returns the addresses from the flag ``-servers``, each with the port at which the server admits new nodes."""
     return tuple(dict.fromkeys(_address(each.strip()) for names in values for each in names.split(",")))
 
 
@@ -90,7 +90,7 @@ def _address(text: str) -> str:
 
 
 def _names(datacenter: str, domain: str) -> tuple[str, str]:
-    """As an agent checks and spells them."""
+    """Returns the datacenter and the domain, validated and normalized as an agent would do it."""
     from rostra.agent.tls.connector import CertificateNames
     from rostra.config import load
 

@@ -1,4 +1,4 @@
-"""``rostra invite``: invitations for new machines."""
+"""``rostra invite``: creates, lists and revokes the invitations with which new machines join a secure cluster."""
 
 from __future__ import annotations
 

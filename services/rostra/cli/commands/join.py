@@ -1,4 +1,4 @@
-"""``rostra join``: have a running agent join the cluster of a member that is already in it."""
+"""``rostra join``: makes a running agent join a cluster through one of its members."""
 
 from __future__ import annotations
 

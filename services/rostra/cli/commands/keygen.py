@@ -1,4 +1,4 @@
-"""``rostra keygen``: a key for ``-encrypt``."""
+"""``rostra keygen``: generates a gossip encryption key for ``-encrypt``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from rostra.cli.flags import Parser
 from rostra.cli.output import print_line
 
 KEY_SIZE = 32
-"""AES-256, the longest that gossip takes."""
+"""AES-256, the longest key that gossip supports."""
 
 
 def run(arguments: Sequence[str]) -> None:

@@ -1,4 +1,4 @@
-"""``rostra keyring``: the keys that gossip is encrypted with, changed on every member of a running cluster."""
+"""``rostra keyring``: lists and changes the gossip encryption keys on every member of a running cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CHANGES = {
     "use": ("PUT", "==> Changing primary gossip encryption key...", "changing the primary key"),
     "remove": ("DELETE", "==> Removing gossip encryption key...", "removing the key"),
 }
-"""Flag to method, what is printed, and what went wrong if it did."""
+"""For each flag: the HTTP method, the line to print, and the description of the action for error messages."""
 
 
 def run(arguments: Sequence[str]) -> None:

@@ -1,4 +1,4 @@
-"""``rostra kv delete``: one key, or all that begin with a prefix."""
+"""``rostra kv delete``: deletes one key, or all keys that start with a prefix."""
 
 from __future__ import annotations
 
@@ -56,7 +56,10 @@ def _check(options: Namespace, key: str) -> None:
 
 
 def _question(store: KeyStore, prefix: str) -> str:
-    """What to ask before a whole prefix is deleted; empty if it is one folder, or if no folder has that name."""
+    """Returns the prompt before a recursive delete, or an empty string if none is needed.
+
+    A prompt is needed for the empty prefix, and if a prefix such as "web" matches both keys under "web/" and other keys.
+    """
     if not prefix:
         return "This deletes every key of the datacenter. Go on?"
     names = [] if prefix.endswith("/") else store.names(prefix, "/")

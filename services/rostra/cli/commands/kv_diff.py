@@ -1,4 +1,4 @@
-"""``rostra kv diff``: what changed in keys with a history."""
+"""``rostra kv diff``: shows what changed in keys with a history."""
 
 from __future__ import annotations
 

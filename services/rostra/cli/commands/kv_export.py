@@ -1,4 +1,4 @@
-"""``rostra kv export``: keys as JSON, for ``rostra kv import``."""
+"""``rostra kv export``: prints keys as JSON, for ``rostra kv import``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from rostra.cli.output import Progress, print_bytes
 from rostra.errors import Unavailable
 
 ESCAPES: Final = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
-"""Go's JSON writes these so that a browser never takes a text for markup. Files of both programs are the same."""
+"""The characters that Go's JSON encoder escapes for HTML safety. Escaping them too makes the output identical to Consul's."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -50,7 +50,7 @@ def _read(api: Api, path: str) -> bytes:
 
 
 def _entries(response: bytes) -> list[str]:
-    """Each record becomes its final text at once: a store of many keys is in memory only once."""
+    """Returns the JSON text of each exported key. Each record is converted while it is parsed, to limit the memory for a large store."""
     try:
         entries = json.loads(response, object_hook=_entry)
     except ValueError:

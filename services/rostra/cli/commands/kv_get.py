@@ -1,4 +1,4 @@
-"""``rostra kv get``: one key, or all that begin with a prefix."""
+"""``rostra kv get``: shows one key, or all keys that start with a prefix."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rostra.cli.output import print_bytes, print_line, visible
 from rostra.errors import BadRequest, NotFound
 
 COLUMN = 17
-"""Where the values of ``-detailed`` begin."""
+"""The column at which the values of ``-detailed`` start."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -33,7 +33,7 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("separator", "The separator for -keys. If empty, full names are shown.", default="/", metavar="text")
     options = parser.parse(arguments)
     if options.at is not None:
-        from rostra.cli.kv.key_history import print_past  # only -at pays for it
+        from rostra.cli.kv.key_history import print_past  # imported lazily, to keep startup fast
 
         print_past(options)
         return

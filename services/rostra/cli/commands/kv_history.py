@@ -1,4 +1,4 @@
-"""``rostra kv history``: the versions of keys, and which keys have them."""
+"""``rostra kv history``: lists the earlier versions of keys, and manages the prefixes for which they are kept."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``rostra kv import``: the keys of a file that ``rostra kv export`` made, or of one like it."""
+"""``rostra kv import``: writes the keys from a file in the format of ``rostra kv export``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict
 
 OPERATIONS_MAX: Final = 64
-"""Of one transaction, in Consul."""
+"""Consul's limit on the operations in one transaction."""
 CONFLICT: Final = 409
 
 
@@ -42,19 +42,19 @@ def run(arguments: Sequence[str]) -> None:
         entries = [entry._replace(key=f"{folder}/{entry.key.removeprefix('/')}") for entry in entries]
     api = Api(options)
     steps = list(batches(entries, OPERATIONS_MAX))
-    # On a terminal the names of the keys show how far it is. If they go to a file, a bar does.
+    # On a terminal, the printed key names show the progress. If they are redirected, a progress bar does.
     for batch in steps if sys.stdout.isatty() else tracked(steps, "Importing"):
         _write(api, batch)
         for entry in batch.writes:
             print_line(f"Imported: {visible(entry.key)}")
-    # They are not refused, because an export must import whole.
+    # Unusual names only cause a warning, because every export must be importable in full.
     if odd := [entry.key for entry in entries if entry.key.startswith("/") or has_hidden_characters(entry.key)]:
         more = f" and {len(odd) - 1} more" if len(odd) > 1 else ""
         complain(f"Warning: a slash at the start, or a character that cannot be printed, is now part of a name: {odd[0]!r}{more}")
 
 
 def _entries(arguments: Sequence[str]) -> list[Write]:
-    """What to write. Raises ``BadRequest`` for the first mistake."""
+    """Returns the writes that the argument describes. Raises ``BadRequest`` for the first error."""
     if not arguments:
         raise BadRequest("Error! Missing DATA argument")
     if len(arguments) > 1:
@@ -79,10 +79,10 @@ def _is_file(argument: str) -> bool:
 
 
 def _entry(number: int, item: Any) -> Write:
-    """Names of fields count in any case, and what is absent or null is empty, as in Consul."""
+    """Parses one entry. As in Consul, field names are case-insensitive, and an absent or null field is empty."""
     fields = {name.lower(): value for name, value in item.items()} if isinstance(item, dict) else {}
     key, flags, value = fields.get("key"), fields.get("flags") or 0, fields.get("value") or ""
-    if not isinstance(key, str) or not key or key.encode(errors="replace").decode() != key:  # JSON can hold half a character
+    if not isinstance(key, str) or not key or key.encode(errors="replace").decode() != key:  # JSON can hold an unpaired surrogate
         raise BadRequest(f'Cannot unmarshal data: entry {number} has no "key"')
     if type(flags) is not int or not 0 <= flags < 2**64:
         raise BadRequest(f'Cannot unmarshal data: the "flags" of key {key} are not a whole number from 0 to {2**64 - 1}')

@@ -1,4 +1,4 @@
-"""``rostra kv put``: a value under a key, perhaps only under a condition."""
+"""``rostra kv put``: writes a key, optionally with check-and-set or as a lock operation."""
 
 from __future__ import annotations
 
@@ -65,13 +65,16 @@ def _key_and_value(options: Namespace) -> tuple[str, bytes]:
 
 
 def _joined(text: bytes) -> bytes:
-    """Removes spaces between whole groups of base64, where a shell has joined lines. Others stay, because they show plain text."""
+    """Removes the spaces that a shell leaves when it joins lines of base64.
+
+    If any space is not between complete groups of four characters, the text is returned unchanged, because it is probably not base64.
+    """
     words = text.translate(None, b"\r\n").split()
     return text if any(len(word) % 4 for word in words) else b"".join(words)
 
 
 def _condition(options: Namespace, key: str) -> tuple[dict[str, str], str, str, str]:
-    """The condition as the API wants it; what to say if the write fails, if the condition does not hold, and if all is well."""
+    """Returns the query parameters of the condition, and three messages: for a failed request, for an unmet condition, and for success."""
     if options.cas and options.modify_index is None:
         raise BadRequest("Must specify -modify-index with -cas!")
     if (options.acquire or options.release) and not options.session:

@@ -1,4 +1,4 @@
-"""``rostra kv rollback``: gives keys the values of an earlier moment."""
+"""``rostra kv rollback``: restores the values that keys had at an earlier time or index."""
 
 from __future__ import annotations
 
@@ -47,14 +47,15 @@ def run(arguments: Sequence[str]) -> None:
     if not options.yes and not (can_ask() and is_agreed(f"Roll back {keys}?")):
         raise Conflict("Nothing was changed" + ("" if can_ask() else ": without a terminal, a rollback needs -yes"))
     if rollback.undo_to is not None:
-        print_line(f"To undo this, run the same command with -to {rollback.undo_to}")  # first, because it may stop halfway
+        # printed first, because the rollback may stop halfway
+        print_line(f"To undo this, run the same command with -to {rollback.undo_to}")
     for number in tracked(range(len(steps)), "Restoring"):
         talk(api, history.apply(steps, number))
     print_line(f"Success! Rolled back {keys}")
 
 
 def _warn_of_same_second(api: Api, options: Namespace, to: datetime) -> None:
-    """The time may be that of a version, without its fraction."""
+    """Warns if versions were written within the second ``to``. The user may have copied the time of a version without its fraction."""
     known, _ = talk(api, history.versions(key_of(api, options), options.recurse, {"no-values": ""}))
     later = [each.index for each in map(Version.from_json, known["Versions"]) if each.time and to < each.time < to + timedelta(seconds=1)]
     if later:

@@ -1,4 +1,4 @@
-"""``rostra leave``: have a running agent leave the cluster and end."""
+"""``rostra leave``: makes a running agent leave the cluster and exit."""
 
 from __future__ import annotations
 

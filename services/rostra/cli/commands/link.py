@@ -1,4 +1,4 @@
-"""``rostra link``: links between secure clusters."""
+"""``rostra link``: manages links, through which one secure cluster reads the nodes and services of another as a datacenter."""
 
 from __future__ import annotations
 

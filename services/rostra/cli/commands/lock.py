@@ -1,7 +1,7 @@
-"""``rostra lock``: runs a program while it holds a lock, which it shares with ``consul lock``.
+"""``rostra lock``: runs a child process while holding a distributed lock, which is compatible with ``consul lock``.
 
-The main thread waits for what happens first: the program ends, the lock is lost, or a signal comes. One thread acquires the lock and then
-watches it, one renews the session, one waits for the program.
+The main thread waits for the first of three events: the child exits, the lock is lost, or a signal arrives. One further thread acquires the
+lock and then watches it, one renews the session, and one waits for the child.
 """
 
 from __future__ import annotations
@@ -29,26 +29,30 @@ from rostra.errors import BadRequest, RostraError, Unavailable
 ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 PASSED_ON: Final = (signal.SIGUSR1, signal.SIGUSR2)
 MUTEX_RETRIES: Final = 8
-"""If the agent has left, these seconds and the program's ``GRACE_S`` must end within the lock delay of 15 s."""
+"""The default number of failed reads, one second apart, before the lock counts as lost.
+
+If the agent has left the cluster, this time plus the child's ``GRACE_S`` must fit within the lock delay of 15 s.
+"""
 SEMAPHORE_RETRIES: Final = 3
-"""Fewer, because no lock delay protects a slot."""
+"""Lower than for a mutex, because no lock delay protects the slot of a semaphore."""
 SAME_S: Final = 1.0
 """Signals within this time count as one: ``timeout`` and service managers signal both a process and its group."""
 
 
 class Event(Enum):
     TAKEN = auto()
-    """A try found the lock taken, or delayed."""
+    """An attempt found the lock held by another session, or in its lock delay."""
     HELD = auto()
     LOST = auto()
     ENDED = auto()
-    """The program."""
+    """The child has exited."""
     STOP = auto()
-    """A signal asks for the end."""
+    """A signal requests termination."""
 
 
 Events = SimpleQueue[Event | RostraError | int]
-"""Also the error that keeps the lock from being acquired, and the numbers of signals for the program."""
+"""The queue to the main thread. Besides events, it carries errors of the lock thread, and the numbers of signals to forward to the
+child."""
 Say = Callable[[str], None]
 
 
@@ -129,19 +133,19 @@ def _options(arguments: Sequence[str]) -> Namespace:
 
 
 def _say(text: str) -> None:
-    with suppress(OSError):  # the program matters, not who reads this
+    with suppress(OSError):  # a closed output must not stop the child
         print_line(text)
         sys.stdout.flush()
 
 
 class Signals:
-    """Within ``with``, signals become events. What ``nohup`` has switched off stays so."""
+    """A context manager that turns signals into events. SIGHUP stays ignored if ``nohup`` has disabled it."""
 
     def __init__(self, events: Events) -> None:
         self._events = events
         self._may_exit = False
         self.stopped_at: float | None = None
-        """When the first signal asked for the end."""
+        """When the first stop signal arrived."""
 
     def __enter__(self) -> Self:
         numbers = [number for number in ENDING + PASSED_ON if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN]
@@ -153,7 +157,8 @@ class Signals:
             signal.signal(number, handler)
 
     def allow_exit(self) -> None:
-        """From now on, a second signal ends this process at once: an agent that hangs is not waited for. The session ends by itself."""
+        """Lets a second signal terminate this process immediately from now on, in case the agent hangs. The session then expires
+        automatically."""
         self._may_exit = True
 
     def _handle(self, number: int, _: object) -> None:
@@ -168,7 +173,7 @@ class Signals:
 
 
 def _in_thread(work: Callable[..., None], *arguments: object) -> None:
-    """It ends with the process at the latest."""
+    """Runs ``work`` in a daemon thread."""
     threading.Thread(target=work, args=arguments, name=work.__name__, daemon=True).start()
 
 
@@ -191,8 +196,11 @@ def _set_up(api: Api, options: Namespace, say: Say) -> tuple[Session, Lock]:
 
 
 class Renewal:
-    """Renews the session in a thread. Until ``safe_until``, which each success moves on, nobody else can have the lock. ``asked`` is when
-    the session was asked for."""
+    """Renews the session in a thread.
+
+    No other holder can get the lock before ``safe_until``, which each successful renewal extends. ``asked`` is when the session was
+    requested.
+    """
 
     def __init__(self, session: Session, asked: float, events: Events) -> None:
         self._session = session
@@ -241,7 +249,10 @@ def _hold(lock: Lock, renewal: Renewal, events: Events) -> None:
 
 
 def _refusal(events: Events, timeout_s: float) -> str:
-    """Waits for the lock. Returns why it cannot be had, or nothing. The timeout applies only after a try has found the lock taken."""
+    """Waits for the lock. Returns why it could not be acquired, or an empty string on success.
+
+    The timeout applies only after an attempt has found the lock busy.
+    """
     deadline = time.monotonic() + timeout_s
     is_limited = False
     while True:
@@ -262,7 +273,7 @@ def _refusal(events: Events, timeout_s: float) -> str:
 
 
 def _run(options: Namespace, events: Events, renewal: Renewal, signals: Signals, say: Say) -> int:
-    """Runs the program until it ends or has to. Returns the exit code of this command."""
+    """Runs the child until it exits or must be stopped. Returns the exit code of this command."""
     say("Starting handler")
     command = command_line(options.arguments[1:], in_shell=options.shell)
     failed = exits.CHILD_FAILED if options.child_exit_code else exits.OK
@@ -275,7 +286,7 @@ def _run(options: Namespace, events: Events, renewal: Renewal, signals: Signals,
     with child:
         _in_thread(_report_end, child, events)
         event = _last(child, events, renewal)
-        if event is Event.ENDED and signals.stopped_at is not None:  # Ctrl-C reaches both, and the program was faster
+        if event is Event.ENDED and signals.stopped_at is not None:  # Ctrl-C reaches both processes, and the child exited first
             event = Event.STOP
         if event is Event.ENDED:
             say("Child terminated, releasing lock")
@@ -297,7 +308,7 @@ def _report_end(child: Child, events: Events) -> None:
 
 
 def _last(child: Child, events: Events, renewal: Renewal) -> Event:
-    """Waits for the event that ends the run, and passes signals on until then."""
+    """Waits until the child exits or must be stopped, and forwards signals to it in the meantime."""
     while True:
         try:
             event = events.get(timeout=max(0.0, renewal.safe_until - time.monotonic()))
@@ -307,7 +318,7 @@ def _last(child: Child, events: Events, renewal: Renewal) -> Event:
             continue
         if isinstance(event, Event):
             return event
-        if isinstance(event, RostraError):  # nobody can say whether it is still held
+        if isinstance(event, RostraError):  # it is unknown whether the lock is still held
             return Event.LOST
         child.send(event)
 
@@ -322,7 +333,7 @@ def _end(child: Child, say: Say) -> None:
 
 
 def _give_up(lock: Lock, session: Session) -> None:
-    """Leaves nothing of a wait. The lock may have been acquired in this moment."""
+    """Cleans up after an unsuccessful wait. It also releases the lock, which may have been acquired at the last moment."""
     with suppress(RostraError):
         lock.release()
         if lock.was_held:

@@ -1,4 +1,4 @@
-"""``rostra login``: a token for the credentials of another system."""
+"""``rostra login``: exchanges the credentials of another system for a token."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def run(arguments: Sequence[str]) -> None:
     # A login needs no token, and the file that it would be read from is often the one that this command creates.
     options.token = options.token_file = ""
     api = Api(options, {**os.environ, "CONSUL_HTTP_TOKEN": "", "CONSUL_HTTP_TOKEN_FILE": ""})
-    with replacing(options.token_sink_file) as sink:  # first, so that no token is created that cannot be written down
+    with replacing(options.token_sink_file) as sink:  # opened first, so that no token is created that cannot be saved
         if credentials:
             body = {"AuthMethod": options.method, "BearerToken": credentials, "Meta": dict(options.meta)}
             response = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())

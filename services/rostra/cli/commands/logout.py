@@ -1,4 +1,4 @@
-"""``rostra logout``."""
+"""``rostra logout``: deletes the token that ``rostra login`` created."""
 
 from __future__ import annotations
 

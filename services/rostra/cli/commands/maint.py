@@ -1,4 +1,4 @@
-"""``rostra maint``: take a node, or one service of it, out of what discovery hands out, and back in."""
+"""``rostra maint``: enables, disables or shows maintenance mode, which hides a node or one of its services from discovery."""
 
 from __future__ import annotations
 
@@ -75,6 +75,7 @@ def _change(options: Namespace) -> None:
 
 
 def _order(options: Namespace, query: Mapping[str, str], doing: str) -> None:
+    """Changes maintenance mode on the node that ``-node`` names, through the servers."""
     try:
         Api(options).put(path_of("catalog", "maintenance", options.node), doing, query)
     except Refused as refused:
@@ -84,6 +85,7 @@ def _order(options: Namespace, query: Mapping[str, str], doing: str) -> None:
 
 
 def _restored(api: Api, *, confirms: bool) -> None:
+    """Lists or confirms the instances without an agent that a restore has put into maintenance."""
     from rostra.common.model.virtual_nodes import UNCONFIRMED  # imports the whole model, which the other forms do not need
 
     critical = api.get("/v1/health/state/critical", "getting checks", list)
@@ -95,7 +97,7 @@ def _restored(api: Api, *, confirms: bool) -> None:
 
 
 def _confirm(api: Api, check: Mapping[str, str]) -> bool:
-    """Returns False if the instance has been deregistered meanwhile."""
+    """Ends the maintenance of a restored instance. Returns False if it has been deregistered in the meantime."""
     query = {"enable": "false", "service": check["ServiceID"]}
     try:
         api.put(path_of("catalog", "maintenance", check["Node"]), "confirming a restored instance", query)

@@ -1,4 +1,4 @@
-"""``rostra members``: who is in the cluster, as this agent sees it. The columns and their order are those of ``consul members``."""
+"""``rostra members``: lists the gossip members that this agent knows. The columns and their order are those of ``consul members``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ STATUSES = {0: "none", 1: "alive", 2: "leaving", 3: "left", 4: "failed"}
 COLOURS = {"alive": "green", "failed": "red", "leaving": "yellow", "left": "dim"}
 TYPES = {"consul": "server", "node": "client"}
 OLDEST_BUILD = "< 0.3"
-"""What Consul shows for a member that does not tell its build."""
+"""What Consul shows for a member that does not report its build."""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -57,7 +57,8 @@ def status_of(member: Member) -> str:
 
 
 def rows(members: Sequence[Member], *, is_detailed: bool) -> list[list[str]]:
-    """The table, by segment and then by name. A segment is shown where members have one: Consul's do, ours do not."""
+    """Returns the table, sorted by segment and name. Segments are shown only if members have them, which Consul's do and rostra's do
+    not."""
     has_segments = any("segment" in member["Tags"] for member in members)
     ordered = sorted(members, key=lambda member: (_segment(member), member["Name"]))
     if is_detailed:
@@ -88,6 +89,6 @@ def _tags(member: Member, *, has_segments: bool) -> str:
 
 
 def _segment(member: Member) -> str:
-    """Servers are in every segment; clients without a name of one are in the default segment."""
+    """Returns the member's segment. Servers are in every segment, and clients without a segment name are in the default one."""
     tags = member["Tags"]
     return tags.get("segment") or ("<all>" if tags.get("role") == "consul" else "<default>")

@@ -1,4 +1,4 @@
-"""``rostra monitor``: an agent's log, as it is written."""
+"""``rostra monitor``: streams an agent's log."""
 
 from __future__ import annotations
 
@@ -21,6 +21,6 @@ def run(arguments: Sequence[str]) -> int:
         for chunk in Api(options).stream("/v1/agent/monitor", "starting monitor", query):
             print_bytes(chunk)
     except KeyboardInterrupt:
-        return exits.OK  # the way to end it
+        return exits.OK  # Ctrl-C is the normal way to stop
     complain("The agent ended the log: it has stopped, or it crashed.")
     return exits.FAILED

@@ -1,4 +1,4 @@
-"""``rostra move back``: gives the data directory of an agent back to Consul. Asks no agent."""
+"""``rostra move back``: converts an agent's data directory so that Consul can use it again. Needs no running agent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``rostra move check``: what a move from Consul would lose, and what to set. Asks no agent."""
+"""``rostra move check``: shows what a migration from Consul would lose, and which settings it needs. Needs no running agent."""
 
 from __future__ import annotations
 

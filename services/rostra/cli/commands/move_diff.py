@@ -1,4 +1,4 @@
-"""``rostra move diff``: the differences between two clusters, each given as an address or as a snapshot file."""
+"""``rostra move diff``: shows the differences between two clusters, each given as an address or as a snapshot file."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ class Report(msgspec.Struct, rename="pascal"):
     is_equal: bool = True
     records: dict[str, int] = {}
     rights_asked: bool = False
+    """Whether the permissions of tokens were compared too, which needs two running clusters. The name appears in the JSON output."""
     counts: dict[str, int] = {}
     differences: list[Difference] = []
 
@@ -68,7 +69,7 @@ def run(arguments: Sequence[str]) -> int:
         raise BadRequest("Expected FIRST and SECOND, each a snapshot file or an address")
     sources = [source_of(word, side, options) for word, side in zip(options.arguments, SIDES, strict=True)]
     try:
-        with closing(sqlite3.connect("")) as database:  # a file that has no name, and that only this user can read
+        with closing(sqlite3.connect("")) as database:  # a temporary file without a name, which only this user can read
             report = _compare(database, sources, allows_expired=options.allow_expired)
     except sqlite3.Error as error:
         raise RostraError(f"Error using a temporary file: {error}; TMPDIR names its directory") from None
@@ -97,14 +98,14 @@ def _compare(database: sqlite3.Connection, sources: Sequence[Source], *, allows_
 
 
 def _are_copies(first: Source, second: Source) -> bool:
-    """Files with the same bytes are equal, also in what rostra cannot read."""
+    """Whether both sources are files with identical bytes. They are then equal, even in the parts that rostra cannot read."""
     with suppress(OSError):
         return not (first.is_running or second.is_running) and filecmp.cmp(first.name, second.name, shallow=False)
     return False
 
 
 def _unread(side: str, source: Source) -> Iterator[Difference]:
-    """What rostra reads only in part may differ, even if the parts that it reads are equal."""
+    """Yields a finding for each record that rostra can read only in part, because the unread parts may differ."""
     for finding in source.reader.findings:
         if not finding.is_internal:
             yield Difference(finding.kind, finding.name, How.UNKNOWN, f"in the {side}: {finding.problem}")

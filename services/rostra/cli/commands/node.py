@@ -1,4 +1,8 @@
-"""``rostra node``: the machines that belong to a secure cluster."""
+"""``rostra node``: lists, removes and grants policies to the nodes that a secure cluster has admitted.
+
+Besides servers and clients, the list includes replicas (DNS or gateway processes outside gossip) and links (other clusters that read this
+one).
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from rostra.errors import BadRequest, NotFound, RostraError, Unsupported
 
 FORBIDDEN = 403
 TOO_OLD = (405, 501)
-"""The statuses of an agent that lacks the route, and of one whose server lacks the method."""
+"""The HTTP statuses that indicate an older version: the agent lacks the route (405), or its server lacks the method (501)."""
 
 
 def run_list(arguments: Sequence[str]) -> None:
@@ -113,7 +117,7 @@ def run_remove(arguments: Sequence[str]) -> None:
         print_line(line)
     if options.revoke_invitation and not done["InvitationRevoked"]:
         print_line("Revoked no invitation: the cluster knows no valid one of this node. rostra invite list shows the others")
-    if done.get("Edge"):  # it has no gossip key
+    if done.get("Edge"):  # a replica or link has no gossip key
         return
     if older := [each["Node"] for each in api.get("/v1/acl/nodes", "listing the nodes", list) if not each["RenewalTime"]]:
         print_line(
@@ -124,19 +128,20 @@ def run_remove(arguments: Sequence[str]) -> None:
         print_line("It still has the gossip key. Rotate it with: rostra rotate gossip-key")
         return
     rotate.change(api, "gossip-key")
-    with suppress(RostraError):  # a running node has refuted the server's force-leave, and cannot refute this one
+    # a running node has refuted the server's force-leave, but cannot refute this one without the new gossip key
+    with suppress(RostraError):
         api.put(path_of("agent", "force-leave", name), "marking the member as left")
 
 
 def kind_of(record: Mapping[str, Any]) -> str:
-    """The kind of a node, or of those that an invitation admits. An agent before version 0.6 shows a replica as a client."""
+    """Returns the kind of a node, or of the nodes that an invitation admits. An agent before version 0.6 reports a replica as a client."""
     if record.get("Link"):
         return "link"
     return "server" if record["Server"] else "replica" if record.get("Edge") else "client"
 
 
 def _policy_names(record: Mapping[str, Any]) -> str:
-    """The policies of a node or an invitation. An agent before version 0.5 tells none."""
+    """Returns the policy names of a node or an invitation. An agent before version 0.5 reports none."""
     return ",".join(link["Name"] for link in record.get("Policies") or ())
 
 
@@ -148,7 +153,7 @@ def print_with_policies(table: Sequence[Sequence[str]], records: Sequence[Mappin
 
 
 def what_remains(done: Mapping[str, Any]) -> Iterator[str]:
-    """The secrets that a removed machine still has, and what to do about each."""
+    """Yields a line for each secret that a removed machine still has, with advice on what to do."""
     if done["InvitationRevoked"]:
         yield f"Revoked its invitation {done['InvitationID']}"
     elif done["InvitationID"]:

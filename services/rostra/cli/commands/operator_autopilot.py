@@ -1,4 +1,4 @@
-"""``rostra operator autopilot``: its settings, and the health of the servers."""
+"""``rostra operator autopilot``: shows and changes the autopilot settings, and shows the health of the servers."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def run_state(arguments: Sequence[str]) -> int:
 
 
 def _wait(options: Namespace) -> int:
-    from rostra.cli.operations.restart_wait import LEAST_LIMIT_S, STEADY_S, wait  # only -wait pays for them
+    from rostra.cli.operations.restart_wait import LEAST_LIMIT_S, STEADY_S, wait  # imported lazily, to keep startup fast
     from rostra.common.text.durations import parse_duration
 
     try:

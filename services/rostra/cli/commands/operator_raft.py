@@ -1,4 +1,4 @@
-"""``rostra operator raft``: the servers of the Raft configuration."""
+"""``rostra operator raft``: lists and removes the servers of the Raft configuration, and transfers leadership."""
 
 from __future__ import annotations
 
@@ -39,7 +39,10 @@ def run_list_peers(arguments: Sequence[str]) -> None:
 
 
 def _last_indexes(api: Api) -> dict[str | None, int]:
-    """The last log index of each server by ID, as the leader knows it. Empty if it does not answer: the list is needed most then."""
+    """Returns the last log index of each server by ID, as the leader knows it.
+
+    Returns no indexes instead of failing if the leader does not respond, because that is when the list of peers is needed most.
+    """
     try:
         response = api.ask("GET", "/v1/operator/autopilot/health", "getting indexes", accepted=(OK, UNHEALTHY), timeout_s=INDEXES_WAIT_S)
         return {server["ID"]: server["LastIndex"] for server in json.loads(response.body)["Servers"] or ()}

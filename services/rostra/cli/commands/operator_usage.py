@@ -1,4 +1,4 @@
-"""``rostra operator usage instances``: how many nodes, services and instances there are."""
+"""``rostra operator usage instances``: counts the nodes, services and instances."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _print_services(usage: Usage) -> None:
 
 
 def _print_counts(header: Sequence[str], rows: Sequence[Sequence[Any]], *, is_one: bool) -> None:
-    """The first column is the datacenter. A table of one datacenter leaves it out, and has no sums."""
+    """Prints a table whose first column is the datacenter. For a single datacenter, omits that column and the totals."""
     if is_one:
         print_table([[str(cell) for cell in row[1:]] for row in (header, *rows)])
         return

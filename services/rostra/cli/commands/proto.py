@@ -1,4 +1,4 @@
-"""``rostra proto``: the contracts of the gRPC port, from which other languages make stubs. Asks no agent."""
+"""``rostra proto``: writes the .proto files of the public gRPC API, from which other languages generate stubs. Needs no agent."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
 BETWEEN_AGENTS = frozenset({"acl_replication.proto", "batch.proto", "catalog_stream.proto", "command.proto", "local.proto"})
-"""Programs do not need these, and no other file imports them."""
+"""The contracts that only agents use. Applications do not need them, and no other file imports them."""
 
 
 def run(arguments: Sequence[str]) -> None:

@@ -1,4 +1,4 @@
-"""``rostra query``: prepared queries, over ``/v1/query`` (https://developer.hashicorp.com/consul/api-docs/query)."""
+"""``rostra query``: manages and runs prepared queries, through ``/v1/query`` (https://developer.hashicorp.com/consul/api-docs/query)."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ def _add_format(parser: Parser) -> None:
 
 
 def _arguments(options: Namespace, *names: str) -> list[str]:
-    """The arguments, which are all required. ``names`` says what they are."""
+    """Returns the positional arguments, which are all required. ``names`` describes each for the error message."""
     found: list[str] = options.arguments
     for name, text in zip(names, [*found, *[""] * len(names)], strict=False):
         if not text:
@@ -158,7 +158,7 @@ def _id_of(api: Api, name: str) -> str:
 
 
 def _find(api: Api, name: str) -> Query:
-    """The query with this ID or name. Names that differ only in case are the same."""
+    """Returns the query with this ID or name. Names are case-insensitive."""
     queries = _all(api)
     for query in queries:
         if name == query["ID"] or name.lower() == query["Name"].lower():

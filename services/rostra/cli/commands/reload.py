@@ -1,4 +1,4 @@
-"""``rostra reload``: have a running agent read its configuration files again."""
+"""``rostra reload``: makes a running agent reload its configuration files."""
 
 from __future__ import annotations
 

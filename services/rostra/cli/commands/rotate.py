@@ -1,4 +1,7 @@
-"""``rostra rotate gossip-key``, ``authority`` and ``status``. The leader takes the steps; these commands begin a change and watch it."""
+"""``rostra rotate gossip-key``, ``authority`` and ``status``: rotate the gossip key or the CA (the "authority") of a secure cluster.
+
+The leader performs the steps of a rotation. These commands only start it and poll its progress.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +20,11 @@ Secret = Literal["gossip-key", "authority"]
 PATH: Final = "/v1/operator/secrets"
 LOOK_S: Final = 0.25
 SAY_AGAIN_S: Final = 2.0
-"""Within one step, the nodes that it waits for are printed at most this often."""
+"""Within one step, the list of pending nodes is printed at most this often."""
 GIVE_UP_S: Final = 60.0
-"""For an agent that does not answer. An election is much shorter."""
+"""How long to retry an agent that does not respond. An election is much shorter."""
 BACKUP_WAIT_S: Final = 600.0
-"""In a cluster whose members change all the time, no backup ever has the present ones."""
+"""Limits the wait for a backup. If the members change constantly, no backup ever contains the current ones."""
 MOST_NAMES: Final = 5
 _FIELDS: Final = {"gossip-key": "GossipKey", "authority": "Authority"}
 _STEPS: Final = {
@@ -89,7 +92,7 @@ def run_status(arguments: Sequence[str]) -> None:
         found = status[_FIELDS[what]]
         if found["Step"] < found["Steps"]:
             print_line(f"{name}: {_progress(status, what)}")
-        elif found["Waiting"]:  # the step may be one of the other secret
+        elif found["Waiting"]:  # the pending step may belong to the other secret
             print_line(f"{name}: no step is left. {_waiting(status, what)}")
         else:
             print_line(f"{name}: no change is under way.")
@@ -106,8 +109,10 @@ def run_status(arguments: Sequence[str]) -> None:
 
 
 def change(api: Api, what: Secret) -> None:
-    """Begins the change, or goes on with the one under way. Prints the progress, and returns when it is over. The leader limits the wait
-    for each client."""
+    """Starts a rotation, or follows the one in progress. Prints the progress, and returns when the rotation is complete.
+
+    The leader limits how long it waits for each client.
+    """
     name = what.replace("-", " ")
     if what == "authority" and _status(api)["Authority"]["Step"] == 1:
         complain(
@@ -132,7 +137,7 @@ def change(api: Api, what: Secret) -> None:
 
 
 def skipped_advice(names: Sequence[str]) -> str:
-    """What the clients need that the leader treats as off; empty without any."""
+    """Returns advice about the clients that the leader skipped because they were too slow, or an empty string if there are none."""
     if not names:
         return ""
     return (
@@ -143,22 +148,27 @@ def skipped_advice(names: Sequence[str]) -> str:
 
 
 def finish(api: Api, what: Secret) -> None:
-    """Waits for the steps of a change that is under way."""
+    """Waits for the remaining steps of a rotation, if one is in progress."""
     status = _status(api)
     if status[_FIELDS[what]]["Step"] < status[_FIELDS[what]]["Steps"]:
         _watch(api, what, status)
 
 
 def changes_left(api: Api) -> dict[str, int]:
-    """How many further changes of the CA each invitation survives, by its ID; -1: it is outdated. Empty with servers of version 0.4."""
+    """Returns how many further CA rotations each invitation survives, by its ID. -1 means that it is already outdated.
+
+    The result is empty with servers of version 0.4.
+    """
     response = api.ask("GET", f"{PATH}/holders", "reading the invitations", accepted=(200, 404, 409, 501))
     holders = json.loads(response.body)["Holders"] if response.status == 200 else ()
     return {each["Name"]: each["ChangesLeft"] for each in holders if each["Kind"] == "invitation"}
 
 
 def wait_for_backup(api: Api) -> bool:
-    """Waits until each server that saves has a backup with the present members and secrets. Returns False, and prints the advice to save
-    one manually, if that cannot be expected."""
+    """Waits until each server that saves backups has one with the current members and secrets.
+
+    If that is not going to happen, advises the user to save one manually and returns False.
+    """
     said, began_at = "", time.monotonic()
     status = _status(api)
     while (found := _backup_progress(status))[0] == "waiting" and time.monotonic() - began_at < BACKUP_WAIT_S:
@@ -172,7 +182,7 @@ def wait_for_backup(api: Api) -> bool:
 
 
 def _backup_progress(status: Mapping[str, Any]) -> tuple[Literal["saved", "waiting", "unsaved"], str]:
-    """The state, and a sentence about it."""
+    """Returns the state of the backups, and a sentence that describes it."""
     if "Backups" not in status:
         return "unsaved", "Servers of version 0.4 save only by the clock."
     saving = [each for each in status["Backups"]["Servers"] if each["Saves"]]
@@ -200,7 +210,7 @@ def _watch(api: Api, what: str, status: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _next_status(api: Api, status: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Asks again after a pause, and outlasts an election."""
+    """Polls the status again after a pause. Retries during an election."""
     answered_at = time.monotonic()
     while True:
         time.sleep(LOOK_S * (1 + status["Nodes"] // 250))

@@ -1,4 +1,9 @@
-"""``rostra rotate all``: shuts out a stolen server, and changes all secrets. ``rostra.cli.operations.rotation`` decides the steps."""
+"""``rostra rotate all``: locks out a compromised server, and replaces all secrets of the cluster.
+
+The servers list the *holders*: all nodes, invitations, tokens and auth methods with access to secrets. The user confirms which to keep, and
+``rostra.cli.operations.rotation`` decides the steps. The progress is saved in the secrets directory, so that an interrupted run can
+continue.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ T = TypeVar("T")
 
 STATE_FILE: Final = "rotation.json"
 PATIENCE_S: Final = 20.0
-"""For a request that fails during an election, which the removal of a leader causes."""
+"""How long to retry a request that fails during an election. Removing the leader causes one."""
 ETCD_STEPS: Final = """Revoke the login for etcd first:
   1. Give the servers a new password, or a client certificate with another name, and run rostra reload on each.
   2. Revoke the old login. For a certificate, delete the user with its name; if etcd has no users, replace its client CA.
@@ -222,17 +227,18 @@ def _take(step: Step, directory: SecretsDirectory, progress: Progress, seen: See
         case Step.TOKEN:
             directory.replace_token()
         case Step.AUTHORITY:
-            rotate.finish(api, "authority")  # the thief may know the key of a change under way
+            rotate.finish(api, "authority")  # the attacker may know the key of a rotation that is in progress
             rotate.change(api, "authority")
         case Step.GOSSIP_KEY:
             rotate.change(api, "gossip-key")
             for name in progress.removed:
-                with suppress(RostraError):  # a running node has refuted the server's force-leave, and cannot refute this one
+                # a running node has refuted the server's force-leave, but cannot refute this one without the new gossip key
+                with suppress(RostraError):
                     api.put(path_of("agent", "force-leave", name), "marking the member as left")
 
 
 def _remove(api: Api, holder: Holder) -> None:
-    """A token that cannot be deleted gets the permissions that it had at first."""
+    """Deletes a node, auth method or token. A built-in token, which cannot be deleted, is reset to its original permissions."""
     kind, name = holder["Kind"], holder["Name"]
     doing = f"removing the {kind} {name}"
     if kind != "rights":
@@ -246,7 +252,7 @@ def _remove(api: Api, holder: Holder) -> None:
 
 
 def _patiently(request: Callable[[], T]) -> T:
-    """Repeats a request while the servers elect a leader. A new leader refuses a removal until it has heard the other voters."""
+    """Retries a request while the servers elect a leader. A new leader also refuses a removal until it has heard from the other voters."""
     until = time.monotonic() + PATIENCE_S
     while True:
         try:

@@ -1,4 +1,7 @@
-"""``rostra rotate backup-key``: a new key for sealed backups. The private half is on disk before any server seals to it."""
+"""``rostra rotate backup-key``: replaces the key with which backups are encrypted ("sealed").
+
+The private key is saved to disk before any server encrypts with the public key.
+"""
 
 from __future__ import annotations
 
@@ -40,12 +43,14 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def change(api: Api, file: Path | None, to: str = "") -> str:
-    """Makes the cluster seal to a new key in ``file``, or without a file to the public key ``to``. Returns the key once the log has it.
-    Raises ``Conflict`` or ``Refused`` if a server would not follow."""
+    """Makes the cluster encrypt its backups with a new key that is added to ``file``, or without a file with the public key ``to``.
+
+    Returns the public key once the change is committed. Raises ``Conflict`` or ``Refused`` if a server would not use the key.
+    """
     if file is None:
         try:
             public_key(to)
-        except ValueError as error:  # it may be the private half, which must not be sent
+        except ValueError as error:  # it may be the private key, which must not be sent
             raise BadRequest(f"-to: {error}") from None
     else:
         before = api.get(PATH, "reading the state of the secrets", dict).get("Backups")
@@ -63,7 +68,7 @@ def change(api: Api, file: Path | None, to: str = "") -> str:
 
 
 def _add_key(file: Path) -> str:
-    """Returns the public half. A file that has anything but keys stays as it is."""
+    """Appends a new private key to the file, and returns its public key. Refuses to change a file that contains anything but keys."""
     text, recipient = new_key()
     try:
         former = _keys_in(file)
@@ -76,7 +81,7 @@ def _add_key(file: Path) -> str:
 
 
 def _keys_in(file: Path) -> str:
-    """The text of the file, with plain line ends; empty if it is missing or blank."""
+    """Returns the validated text of a key file with normalized line endings, or an empty string if the file is missing or blank."""
     if not file.exists():
         return ""
     if not file.is_file() or file.stat().st_size > MAX_KEY_FILE_BYTES:

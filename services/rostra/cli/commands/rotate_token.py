@@ -1,9 +1,12 @@
-"""``rostra rotate token``: replaces a management token, and the secret in its file.
+"""``rostra rotate token``: replaces a management token, and updates the secret in its file.
 
-The file always has a token that works. A comment in it says which step is next, so the same command finishes after a crash:
+The file always contains a working token. A comment in it records the next step, so the same command can finish after a crash:
 
-1. the file gets the new secret as a comment; 2. the token is created; 3. the file gets it as its token, and the old accessor ID as a
-comment; 4. the old token is deleted; 5. the comment goes.
+1. Write the new secret to the file as a comment.
+2. Create the token.
+3. Make it the file's token, and write the old accessor ID as a comment.
+4. Delete the old token.
+5. Remove the comment.
 """
 
 from __future__ import annotations
@@ -28,14 +31,14 @@ from rostra.errors import BadRequest, Conflict
 
 MANAGEMENT_POLICY: Final = "00000000-0000-0000-0000-000000000001"
 CONFIGURED: Final = "Master Token"
-"""The description of a token that the leader has made from its configuration."""
+"""The description of a token that the leader has created from its configuration."""
 DEFAULT_FILE: Final = "admin.env"
-TOKEN: Final = "export CONSUL_HTTP_TOKEN="  # noqa: S105 (the beginning of a line)
+TOKEN: Final = "export CONSUL_HTTP_TOKEN="  # noqa: S105 (the start of a line)
 TO_CREATE: Final = "# rostra rotate token has yet to create this secret: "
 TO_DELETE: Final = "# rostra rotate token has yet to delete the token with this accessor ID: "
 KEPT: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Roles", "ServiceIdentities", "NodeIdentities",
                "TemplatedPolicies")  # fmt: skip
-"""The fields that the new token takes from the old one."""
+"""The fields that the new token copies from the old one."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -83,7 +86,7 @@ def _create(options: Namespace, file: TokenFile) -> None:
 
 
 def _present(options: Namespace, file: TokenFile) -> Object:
-    """The token to replace. The shell may still have one that an earlier run has deleted: then it is the file's."""
+    """Returns the token to replace. If the shell still has one that an earlier run deleted, returns the file's token instead."""
     in_use = token_of(Api(options))
     of_file = token_of(with_token(options, file.value(TOKEN)))
     if file.value(TOKEN) and of_file is None:  # it may be the only copy of another cluster's token
@@ -115,13 +118,14 @@ def _delete(options: Namespace, file: TokenFile) -> None:
 
 
 def with_token(options: Namespace, secret: str) -> Api:
-    """The same agent, asked with this token and no other."""
+    """Returns a client for the same agent that uses only this token."""
     environ = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_HTTP_TOKEN")}
     return Api(Namespace(**{**vars(options), "token": secret, "token_file": ""}), environ)
 
 
 def token_of(api: Api) -> Object | None:
-    """None if there is no token, or the cluster does not know it. Raises if that is not certain."""
+    """Returns the record of the client's token, or None if it has no token or the cluster does not know it. Other failures raise an
+    error."""
     if not api.has_token:
         return None
     try:
@@ -135,7 +139,7 @@ def token_of(api: Api) -> Object | None:
 
 @contextlib.contextmanager
 def alone(path: Path) -> Iterator[None]:
-    """The lock is a file of its own, because the token's file is replaced."""
+    """Prevents concurrent changes of a token file. It locks a separate file, because the token file itself is replaced."""
     try:
         descriptor = lock_file(path.with_name(f".{path.name}.lock"))
     except Taken as taken:
@@ -147,7 +151,7 @@ def alone(path: Path) -> Iterator[None]:
 
 
 class TokenFile:
-    """A file for a shell. Its other lines stay as they are."""
+    """A shell script that exports the token, such as ``admin.env``. Its other lines are preserved."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -156,12 +160,12 @@ class TokenFile:
             raise BadRequest(f"-file {path}: it has no line {TOKEN}SECRET", field="file")
 
     def value(self, beginning: str) -> str:
-        """The secret or ID in the last line with this beginning; empty if there is none."""
+        """Returns the secret or ID in the last line that starts with this prefix, or an empty string if there is none."""
         found = (re.fullmatch(rf"""{re.escape(beginning)}(["']?)([!#-&(-~]+)\1\s*""", line) for line in reversed(self._lines))
         return next((each[2] for each in found if each), "")
 
     def write(self, secret: str, comment: str) -> None:
-        """The content is on disk when this returns. The file keeps its owner, who may be the agent's user."""
+        """Durably writes the token and an optional comment. The file keeps its owner, which may be the agent's user."""
         others = [line for line in self._lines if not line.startswith((TOKEN, TO_CREATE, TO_DELETE))]
         self._lines = [*others, TOKEN + shlex.quote(secret), *([comment] if comment else [])]
         target = self.path.resolve()

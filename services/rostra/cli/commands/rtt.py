@@ -1,4 +1,4 @@
-"""``rostra rtt``: the round trip between two nodes, as their network coordinates estimate it."""
+"""``rostra rtt``: estimates the round-trip time between two nodes from their network coordinates."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rostra.cli.output import print_line
 from rostra.errors import BadRequest, NotFound
 
 Coordinate = Mapping[str, Any]
-"""As the API shows it."""
+"""A network coordinate, as the API returns it."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -44,7 +44,10 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def distance_s(one: Coordinate, other: Coordinate) -> float:
-    """Seconds, by Consul's page "Network Coordinates": heights are added, and adjustments where the sum stays positive."""
+    """Returns the estimated round-trip time in seconds, by the formula on Consul's page "Network Coordinates".
+
+    The heights are always added. The adjustments are added only if the result stays positive.
+    """
     raw: float = math.dist(one["Vec"], other["Vec"]) + one["Height"] + other["Height"]
     adjusted: float = raw + one["Adjustment"] + other["Adjustment"]
     return adjusted if adjusted > 0 else raw

@@ -1,4 +1,8 @@
-"""The directory that ``rostra init`` has written, for the commands that bring it up to date."""
+"""Updates the directory of secrets that ``rostra init`` wrote, for ``rostra secrets export`` and ``rostra rotate all``.
+
+It contains ``cluster.json`` (the secrets for servers), ``invite`` (the invitation for clients), ``authority.pem`` (the CA certificate) and
+``admin.env`` (a management token).
+"""
 
 from __future__ import annotations
 
@@ -26,10 +30,12 @@ from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict
 
 EDGE_INVITE: Final = "edge.invite"
+"""The file with the invitation for replicas, which are DNS or gateway processes that belong to no node."""
 
 
 class SecretsDirectory:
-    """``api`` has the token of ``admin.env`` if the cluster knows it, and otherwise that of the flags or variables."""
+    """A directory of secrets. ``api`` uses the token in ``admin.env`` if the cluster knows it, otherwise the one from flags or
+    variables."""
 
     def __init__(self, options: Namespace) -> None:
         if not options.arguments or not options.arguments[0]:
@@ -44,11 +50,15 @@ class SecretsDirectory:
         self.api = own or Api(options)
 
     def holders(self) -> dict[str, Any]:
+        """Returns the servers' list of everything with access to the secrets, and the fingerprints of the CAs."""
         found: dict[str, Any] = self.api.get(f"{PATH}/holders", "reading who has the secrets", dict)
         return found
 
     def require_own(self, fingerprints: Collection[str]) -> None:
-        """Raises ``Conflict`` if a file may be the only copy of another cluster's secrets. ``fingerprints`` are those of the CAs."""
+        """Raises ``Conflict`` if a file may belong to another cluster, because it could be the only copy of those secrets.
+
+        ``fingerprints`` identifies this cluster's CAs.
+        """
         foreign, is_known = [], self.has_token
         for name in ("cluster.json", "invite", "authority.pem"):
             if (file := self.path / name).exists():
@@ -69,7 +79,7 @@ class SecretsDirectory:
             yield
 
     def replace_token(self) -> None:
-        """The file has both secrets while it is unknown which one works."""
+        """Replaces the management token. The file holds both secrets for as long as it is unknown which one works."""
         old, new = self._secret(), str(uuid.uuid4())
         self._tokens.write(old, TO_CREATE + new)
         self.api.put(f"{PATH}/token", "changing the management token", body={"SecretID": new})
@@ -77,7 +87,7 @@ class SecretsDirectory:
         self.api = with_token(self._options, new)
 
     def export(self, servers: Sequence[str] = ()) -> None:
-        """Without ``servers``, those in the present ``cluster.json`` are brought up to date."""
+        """Writes the files with the current secrets. Without ``servers``, updates the server addresses of the existing ``cluster.json``."""
         response = self.api.ask("PUT", f"{PATH}/export", "exporting the secrets")
         cluster, old = read_cluster_file(json.loads(response.body)["ClusterFile"].encode()), self._cluster_file()
         cluster = replace(cluster, servers=tuple(servers) or (self._updated(old.servers, cluster) if old else cluster.servers))
@@ -89,7 +99,7 @@ class SecretsDirectory:
         print_line(f"Wrote cluster.json, invite, authority.pem and admin.env to {self.path}")
 
     def invite_replicas(self) -> None:
-        """Writes an invitation for replicas that never expires. One that an interrupted run has written stays."""
+        """Writes an invitation for replicas that never expires. Keeps a valid one from an interrupted run."""
         file = self.path / EDGE_INVITE
         with contextlib.suppress(FileNotFoundError, BadRequest, ValueError):
             if token_of(with_token(self._options, read_invitation(decode(file.read_bytes())).secret)) is not None:
@@ -99,12 +109,15 @@ class SecretsDirectory:
         print_line(f"Wrote {file}. Distribute it to the replicas now: they cannot start with the old invitation")
 
     def _updated(self, written: Sequence[str], cluster: ClusterFile) -> tuple[str, ...]:
-        """Says what changes. The list of peers is asked, not that of members: a backup also brings back the records of lost servers."""
+        """Returns the server addresses for the new files, and prints which were dropped.
+
+        It queries the Raft peers instead of the members, because a restored backup also contains the records of lost servers.
+        """
         peers = self.api.get("/v1/operator/raft/configuration", "listing the servers", dict)["Servers"]
         addresses = [each["Address"] for each in peers]
         servers = present_servers(written, cluster.servers, addresses)
         if unknown := [each for each in written if each not in servers]:
-            import asyncio  # only this case pays for these imports
+            import asyncio  # imported lazily, to keep startup fast
 
             from rostra.agent.admission.forwarded import forwarded_addresses
 
@@ -135,7 +148,7 @@ class SecretsDirectory:
         return read_cluster_file(file.read_bytes()) if file.exists() else None
 
     def _has_valid_invitation(self) -> bool:
-        """It identifies a file whose CA the cluster has forgotten."""
+        """Whether the cluster accepts the invitation in ``cluster.json``. This identifies a file whose CA is too old to be recognized."""
         try:
             old = self._cluster_file()
         except BadRequest:
@@ -144,8 +157,11 @@ class SecretsDirectory:
 
 
 def present_servers(written: Sequence[str], running: Sequence[str], peers: Sequence[str], forwarded: Sequence[str] = ()) -> tuple[str, ...]:
-    """The admission ports for files that had ``written``. Names stay, and so do the addresses of servers. If one is dropped, those of all
-    ``running`` servers are added. ``peers`` has the server ports, also of servers that are off. The ``forwarded`` addresses stay too."""
+    """Returns the admission addresses to write in place of ``written``.
+
+    Host names, addresses of existing servers and ``forwarded`` addresses are kept. If any address is dropped, those of all ``running``
+    servers are added. ``peers`` holds the Raft addresses of all servers, including stopped ones.
+    """
     ports = {_parsed(each) for each in running}
     hosts_off = {_parsed(each)[0] for each in peers} - {host for host, _ in ports}
     ports.update(map(_parsed, forwarded))
@@ -156,7 +172,7 @@ def present_servers(written: Sequence[str], running: Sequence[str], peers: Seque
 
 
 def _parsed(address: str) -> tuple[IPv4Address | IPv6Address | str, str]:
-    """The host and the port. Only a name stays a text."""
+    """Returns the host and the port. The host is an IP address object, or a string if it is a name."""
     host, _, port = address.rpartition(":")
     try:
         return ip_address(host.strip("[]")), port
@@ -165,7 +181,7 @@ def _parsed(address: str) -> tuple[IPv4Address | IPv6Address | str, str]:
 
 
 def _fingerprint_in(file: Path) -> str:
-    """Empty if the file is corrupt."""
+    """Returns the fingerprint of the CA that the file refers to, or an empty string if the file is corrupt."""
     try:
         data = file.read_bytes()
         if file.name == "invite":

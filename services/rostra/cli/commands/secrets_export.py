@@ -1,4 +1,4 @@
-"""``rostra secrets export``: the files of ``rostra init``, with the present secrets."""
+"""``rostra secrets export``: writes the files of ``rostra init`` again, with the current secrets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``rostra services register`` and ``deregister``."""
+"""``rostra services register`` and ``deregister``: add services to an agent or remove them, from definition files or flags."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def run_deregister(arguments: Sequence[str]) -> None:
 
 
 def _from_agent(api: Api, service_id: str, doing: str) -> str:
-    """Returns why nothing was removed, or an empty string."""
+    """Deregisters a service. Returns an empty string, or the reason why nothing was removed."""
     response = api.ask("PUT", path_of("agent", "service", "deregister", service_id), doing, body=b"")
     if "x-rostra-not-registered" not in response.headers:
         return ""
@@ -48,7 +48,7 @@ def _from_agent(api: Api, service_id: str, doing: str) -> str:
 
 
 def _from_catalog(api: Api, node: str, service_id: str, doing: str) -> str:
-    """Returns why nothing was removed, or an empty string."""
+    """Removes a service from a node in the catalog. Returns an empty string, or the reason why nothing was removed."""
     found = json.loads(api.ask("GET", path_of("catalog", "node", node), doing).body)
     if not found or service_id.lower() not in map(str.lower, found["Services"]):
         return f'the node "{node}" has no service "{service_id}" that this token can read'
@@ -95,7 +95,7 @@ def run_register(arguments: Sequence[str]) -> None:
 
 
 def _from_flags(options: Namespace) -> dict[str, Any]:
-    """The registration that the flags describe, without what was not given."""
+    """Returns the registration that the flags describe, without the fields that are not set."""
     fields = {
         "ID": options.id,
         "Name": options.name,

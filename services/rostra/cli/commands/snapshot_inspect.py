@@ -1,4 +1,7 @@
-"""``rostra snapshot inspect``: whether a saved file is whole, what is in it, and what a restore would skip. Asks no agent."""
+"""``rostra snapshot inspect``: verifies a backup, and shows its contents and what a restore would skip. Needs no agent.
+
+In the metadata of a backup, "sealed" means encrypted, and ``heritage`` is the cluster secrets: the CA's key and the gossip keys.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +72,11 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def _grant(record: Policy | Role | AuthMethod | BindingRule) -> dict[str, str]:
-    """What the record permits. ``Name`` is what a restore takes to revive it. The settings of an auth method can have secrets."""
+    """Returns the fields that show what an ACL record permits.
+
+    ``Name`` is the value for the ``-revive-*`` flags of a restore. The settings of an auth method are omitted, because they can contain
+    secrets.
+    """
     match record:
         case Policy():
             fields = {"ID": record.id, "Datacenters": ", ".join(record.datacenters), "Rules": record.rules}
@@ -95,7 +102,7 @@ def _grant(record: Policy | Role | AuthMethod | BindingRule) -> dict[str, str]:
 
 
 def _archived(path: str, state: Source) -> Iterable[bytes]:
-    """A Consul server keeps its own snapshots without an archive around them."""
+    """Builds a snapshot archive from ``state.bin`` and ``meta.json``, which a Consul server stores as separate files."""
     with opened(os.path.join(os.path.dirname(path), META), "snapshot metadata") as file:
         meta, size = consuls_meta(file.read(SMALL_BYTES))
     if size != state.size:

@@ -1,4 +1,4 @@
-"""``rostra snapshot keygen``: a key for sealed backups. Asks no agent."""
+"""``rostra snapshot keygen``: generates a key for encrypted backups. Needs no agent."""
 
 from __future__ import annotations
 

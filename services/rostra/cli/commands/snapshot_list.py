@@ -1,4 +1,4 @@
-"""``rostra snapshot list``: the backups in a directory or a bucket. Asks no agent."""
+"""``rostra snapshot list``: lists the backups in a directory or a bucket. Needs no agent."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from rostra.errors import BadRequest, Unavailable
 
 
 class _Line(msgspec.Struct, rename="pascal"):
-    """A line of the response. It has one of the fields."""
+    """A line of the response. Exactly one field is set."""
 
     progress: RestoreProgress | None = None
     restored: Restored | None = None
@@ -72,7 +72,7 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def _send(options: Namespace, query: Query) -> Restored:
-    """Restores the file. If the command has chosen it from a directory, a refusal names it."""
+    """Uploads the file, and returns the result of the restore. If the file was chosen from a directory, an error message names it."""
     name = options.arguments[0]
     try:
         with snapshot_file(name, "Sending", options.key_file) as source:
@@ -89,7 +89,7 @@ def _send(options: Namespace, query: Query) -> Restored:
 
 
 def _follow(response: Iterable[bytes]) -> Restored:
-    """Shows the progress, and returns the result. The response of Consul and of version 0.2 is empty."""
+    """Shows the progress, and returns the result. Consul and rostra 0.2 send an empty response."""
     with ExitStack() as stack:
         bar, done = None, 0
         for line in _lines(response):

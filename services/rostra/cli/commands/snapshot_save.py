@@ -1,4 +1,4 @@
-"""``rostra snapshot save``: the catalog as a file, checked as it comes."""
+"""``rostra snapshot save``: saves the catalog to a file, and verifies it during the download. "Sealed" means encrypted."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from rostra.errors import BadRequest, RostraError, Unavailable
 from rostra.version import as_consul
 
 APPENDED = ("version", "dc", "node", "status")
-"""What -append-filename can add, in the order in which it does."""
+"""The parts that -append-filename can add, in the order in which they are added."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -63,7 +63,7 @@ def run(arguments: Sequence[str]) -> None:
         parts, is_sealed = peek_seal(written())
         if is_sealed and not keys.path:
             meta = None
-            deque(parts, maxlen=0)  # a response that is cut off raises an error
+            deque(parts, maxlen=0)  # consumes the response; a truncated one raises an error
         else:
             meta = _verified(keys.unsealed("the snapshot", parts) if is_sealed else parts, reader)
     if meta is None:
@@ -86,7 +86,7 @@ def _verified(parts: Iterator[bytes], reader: ArchiveReader) -> Meta:
 
 
 def _appended(api: Api, options: Namespace) -> str:
-    """The path with facts about the agent that is asked."""
+    """Returns the path with the agent's details that -append-filename selects."""
     words = {word.strip() for word in options.append_filename.split(",")}
     if unknown := words - {*APPENDED}:
         raise BadRequest(f'-append-filename has "{min(unknown)}", which is none of {", ".join(APPENDED)}', field="append-filename")
@@ -104,7 +104,7 @@ def _appended(api: Api, options: Namespace) -> str:
 
 @contextmanager
 def _written(path: str, *, is_output: bool) -> Iterator[IO[bytes]]:
-    """What is no regular file is written to, and never replaced."""
+    """Yields the output file. A regular file is replaced atomically; a pipe or device is written to directly."""
     try:
         if is_output:
             yield sys.stdout.buffer

@@ -1,5 +1,8 @@
-"""``rostra status``: whether a node is well, and if not, what to do. The agent judges (``/v1/console/status``); this module only has the
-verdict for an agent that does not."""
+"""``rostra status``: shows whether a node is healthy, and if not, what to do.
+
+The agent runs the checks (``/v1/console/status``). It returns one result for each subject, such as servers or backups, in the JSON field
+``verdicts``. This module prints them, and creates a result itself only if the agent returns none.
+"""
 
 from __future__ import annotations
 
@@ -20,13 +23,13 @@ from rostra.errors import Unavailable
 from rostra.version import version_order
 
 TIMEOUT_S: Final = 15.0
-"""The agent takes up to 7 s to look the token up, and 5 s for its verdicts."""
+"""The agent takes up to 7 s to look up the token, and 5 s for its checks."""
 BACKUP_WAIT_S: Final = 15
-"""The backup that follows a change of members or secrets is known after 3 to 10 s."""
+"""How long to wait for the backup that follows a change of members or secrets. It is reported after 3 to 10 s."""
 BACKUP_IS_DUE: Final = "is known yet on"
-"""A part of the verdict ``backups`` during that time."""
+"""A substring of the result for ``backups`` during that time."""
 WIDTH: Final = 140
-"""Of output that goes to a file."""
+"""The width of output that is redirected to a file."""
 TEXT_WIDTH_LEAST: Final = 40
 COLOURS: Final = {
     **dict.fromkeys(("passing", "running"), "green"),
@@ -35,13 +38,15 @@ COLOURS: Final = {
 }
 SERVICES: Final = ("Service", "State", "Version", "PID", "Address")
 LABELS: Final = {"services": "roles"}
-"""By subject, its name in the table, where that differs. A reader would take "services" for the registered ones. Scripts
-look for either name, so a pipe or a file also gets a row under the subject. That row repeats the details only if they name a
-process that is down, which scripts for version 0.7 read there."""
+"""The label in the table for each subject whose name would mislead: a reader would take "services" for the registered services.
+
+Scripts search for either name, so redirected output also gets a row under the original subject. That row repeats the details only if they
+name a process that is down, because scripts for version 0.7 read them there.
+"""
 MOST_REPLICAS: Final = 20
 HEADINGS: Final = {"passing": "is well", "unknown": "could not be fully checked"}
 NO_SERVER: Final = "no server answers"
-"""A part of the refusal of an agent before version 0.5 that cannot look the token up."""
+"""A substring of the error with which an agent before version 0.5 reports that it cannot look up the token."""
 QUERY_FAILED: Final = "The query failed"
 UNKNOWN_PATH: Final = (404, 501)
 
@@ -85,7 +90,7 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _only_lacks_backup(status: Status) -> bool:
-    """Whether all is well, except for a backup that the servers are about to save."""
+    """Whether everything is healthy, except for a backup that the servers are about to save."""
     faults = [each for each in status["verdicts"] if each["state"] != "passing"]
     return [each["subject"] for each in faults] == ["backups"] and BACKUP_IS_DUE in faults[0]["text"]
 
@@ -121,7 +126,7 @@ def _ask(api: Api) -> Status:
 
 
 def _only(subject: str, state: str, text: str, advice: str) -> Status:
-    """A status of which only one verdict is known."""
+    """Returns a status with a single result, for when the agent provides none."""
     verdict = {"subject": subject, "state": state, "text": text, "advice": advice}
     return {"node": "", "datacenter": "", "state": state, "verdicts": [verdict], "services": [], "hidden": []}
 
@@ -159,7 +164,10 @@ def _show(status: Status) -> None:
 
 
 def _without_repeats(verdicts: Sequence[Status], *, keeps_rows: bool) -> list[Status]:
-    """Shows the cause of several unknown results once. Scripts need a row for each subject, so ``keeps_rows`` only shortens the others."""
+    """Returns the results, with a cause that several unknown ones share shown only once.
+
+    With ``keeps_rows``, the repetitions are shortened instead of removed, because scripts need a row for each subject.
+    """
     shown: list[Status] = []
     for verdict in verdicts:
         first, *others = (each["subject"] for each in verdicts if each["text"] == verdict["text"])
@@ -173,7 +181,10 @@ def _without_repeats(verdicts: Sequence[Status], *, keeps_rows: bool) -> list[St
 
 
 def _with_both_labels(rows: Rows, renamed: Sequence[tuple[str, int, Rows]]) -> str:
-    """Returns the table with additional rows, each given by its subject, position and cells. They use the columns of the others."""
+    """Returns the table with extra rows for the original names of the subjects in ``LABELS``.
+
+    Each item of ``renamed`` has a subject, a position and the cells. The extra rows do not affect the column widths.
+    """
     lines = table(rows).split("\n")
     state_at, details_at = (lines[0].index(title) for title in rows[0][1:])
     for subject, number, added in reversed(renamed):
@@ -196,7 +207,7 @@ def _show_replicas(replicas: Sequence[Mapping[str, Any]], now_ms: int) -> None:
 
 
 def _services(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
-    """The table of the processes, with their hosts if these differ."""
+    """Returns the table of the node's processes, with their hosts if these differ."""
     if len({each["host"] for each in processes if each["host"]}) < 2:
         return [SERVICES, *map(_service, processes)]
     return [(*SERVICES, "Host"), *((*_service(each), each["host"] or "-") for each in processes)]

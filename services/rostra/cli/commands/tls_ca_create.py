@@ -1,4 +1,4 @@
-"""``rostra tls ca create``: an authority for the certificates of a cluster."""
+"""``rostra tls ca create``: creates a CA for the certificates of a cluster."""
 
 from __future__ import annotations
 

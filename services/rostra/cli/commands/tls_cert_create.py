@@ -1,4 +1,4 @@
-"""``rostra tls cert create``: a certificate for an agent, or for those who ask one."""
+"""``rostra tls cert create``: creates a certificate for an agent, or for a client of an agent."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def _parser() -> Parser:
 
 
 def _names(kind: str, options: Namespace) -> tuple[list[str], list[str]]:
-    """DNS names, the certificate's own first, and addresses: as Consul gives them."""
+    """Returns the DNS names, the primary one first, and the IP addresses for the certificate. They are the same as Consul's."""
     own = f"{kind}.{options.dc}.{options.domain}"
     of_node = [f"{options.node}.{own}"] if options.node else []
     names = [name.strip() for name in options.additional_dnsname if name.strip()]
@@ -83,7 +83,7 @@ def _read(what: str, path: str) -> bytes:
 
 
 def _free_names(prefix: str) -> tuple[str, str]:
-    """Of a certificate and its key, neither of which is there."""
+    """Returns the first pair of numbered file names for a certificate and its key of which neither exists."""
     number = 0
     while True:
         names = f"{prefix}-{number}.pem", f"{prefix}-{number}-key.pem"

@@ -1,5 +1,8 @@
-"""``rostra up``, for a first look: the six roles of one server, each in a process of its own, or a cluster on this machine
-(``rostra.cli.processes.local_cluster``). It is no supervisor: it restarts nothing by itself."""
+"""``rostra up``: runs rostra on this machine for evaluation.
+
+It starts the six roles of one server as separate processes, or a whole cluster (``rostra.cli.processes.local_cluster``). It is not a
+supervisor, and restarts nothing automatically.
+"""
 
 from __future__ import annotations
 
@@ -113,7 +116,10 @@ def _run_roles(arguments: Sequence[str]) -> int:
 
 
 def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
-    """The flags for what neither ``arguments``, nor their files, nor the environment decide. ``stack`` gets the temporary directory."""
+    """Returns default flags for the settings that neither the arguments, their files nor the environment set.
+
+    A temporary data directory is registered with ``stack`` for removal.
+    """
     values = review(arguments, os.environ).values
     flags = ["-server"]
     if not values["data_dir"]:
@@ -129,7 +135,7 @@ def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
 
 
 class _Starter(ProcessGroup):
-    """Runs the processes until a signal comes, one fails by itself, or all have ended."""
+    """Runs one process for each role until a signal arrives, one exits with an error, or all have exited."""
 
     def __init__(self, flags: Sequence[str], directory: str, roles: Sequence[str]) -> None:
         super().__init__(LABEL_WIDTH)
@@ -153,7 +159,7 @@ class _Starter(ProcessGroup):
         return self._code
 
     async def _follow(self, role: str, process: asyncio.subprocess.Process) -> None:
-        """Shows the output of a process, and its end."""
+        """Prints the output of a process, and then how it exited."""
         assert process.stdout is not None
         rest = b""
         while part := await process.stdout.read(READ_BYTES):

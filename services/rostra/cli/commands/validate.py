@@ -1,4 +1,4 @@
-"""``rostra validate``: read configuration as an agent or the five services would, and show what comes of it."""
+"""``rostra validate``: loads a configuration as an agent or the five separate services would, and shows the resulting settings."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def run(arguments: Sequence[str]) -> None:
         raise BadRequest("Must specify at least one config file or directory; see rostra validate -h")
     loaded = load_node(sources, as_services=options.services)
     agents = loaded.settings.tls.internal_rpc
-    if loaded.settings.tls.is_on and (not agents.renews_itself or os.path.exists(agents.cert_file)):  # else the first start makes it
+    if loaded.settings.tls.is_on and (not agents.renews_itself or os.path.exists(agents.cert_file)):  # otherwise the first start creates it
         from rostra.agent.tls.certificates import ProcessCertificates
 
         for event, fields in ProcessCertificates(loaded.settings.tls).notes:
@@ -52,7 +52,7 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def split_at_dashes(arguments: Sequence[str]) -> tuple[Sequence[str], Sequence[str]]:
-    """The arguments of the command, and the flags of the agent."""
+    """Splits at ``--``. Returns the arguments of the command, and the flags for the agent."""
     if "--" not in arguments:
         return arguments, ()
     at = list(arguments).index("--")
@@ -60,6 +60,6 @@ def split_at_dashes(arguments: Sequence[str]) -> tuple[Sequence[str], Sequence[s
 
 
 def as_flags(config_format: str, paths: Sequence[str]) -> list[str]:
-    """The flags with which an agent reads these paths, in this order."""
+    """Returns the flags with which an agent reads these paths, in this order."""
     flags = [f"-config-format={config_format}"] if config_format else []
     return flags + [f"-config-{'dir' if os.path.isdir(path) else 'file'}={path}" for path in paths]

@@ -1,4 +1,4 @@
-"""``rostra version``."""
+"""``rostra version``: shows the version of rostra and of its gossip protocol."""
 
 from __future__ import annotations
 

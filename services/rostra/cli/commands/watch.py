@@ -1,7 +1,7 @@
-"""``rostra watch``: what an agent knows, shown once, or given to a program whenever it changes.
+"""``rostra watch``: prints nodes, services, checks, keys or events once, or passes them to a handler whenever they change.
 
-https://developer.hashicorp.com/consul/commands/watch and …/docs/dynamic-app-config/watches: the handler gets the JSON on its standard
-input, and ``CONSUL_INDEX`` in its environment.
+As in Consul (https://developer.hashicorp.com/consul/commands/watch and …/docs/dynamic-app-config/watches), the handler is a child process
+that gets the JSON on its standard input, and ``CONSUL_INDEX`` in its environment.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from rostra.errors import PermissionDenied, RostraError
 
 RETRY_S: Final = 5.0
 RETRY_MAX_S: Final = 180.0
-"""After the first failure, and at most: Consul's, which grows with the square of the failures in a row."""
+"""The maximum pause before a retry. As in Consul, the pause starts at ``RETRY_S`` and grows with the square of the consecutive failures."""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -63,14 +63,14 @@ def run(arguments: Sequence[str]) -> int:
     try:
         return _follow(api, follower, f"watching {options.type}", command_line(options.arguments, in_shell=options.shell))
     except KeyboardInterrupt:
-        return exits.OK  # the way to end it
+        return exits.OK  # Ctrl-C is the normal way to stop
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
 
 
 def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) -> int:
-    """Runs the program with each document until it fails. A query that fails is tried again."""
+    """Runs the handler with each new result, until the handler fails. Failed queries are retried."""
     while True:
         try:
             index, response = api.block(follower.path, doing, follower.index, follower.query, may_be_missing=True, check=_refuse_emptied)
@@ -84,6 +84,7 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
 
 
 def _refuse_emptied(response: ApiResponse) -> None:
+    """Raises ``PermissionDenied`` if a response is empty only because of ACLs, so that the handler does not act on missing data."""
     if is_emptied(response.headers, response.body):
         raise PermissionDenied(f"{NO_TOKEN}, so the program is not run. Give -token, or set CONSUL_HTTP_TOKEN")
 

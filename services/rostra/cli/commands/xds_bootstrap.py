@@ -1,4 +1,4 @@
-"""``rostra xds bootstrap``: what a gRPC program needs to find services by ``xds:///NAME``."""
+"""``rostra xds bootstrap``: prints the configuration that a gRPC client needs to find services by ``xds:///NAME``."""
 
 from __future__ import annotations
 
@@ -59,13 +59,13 @@ def _credentials(ca_file: str, certificate: str, key: str) -> dict[str, Any]:
     files = {"ca_certificate_file": ca_file, "certificate_file": certificate, "private_key_file": key}
     for path in filter(None, files.values()):
         with open(path, "rb"):
-            pass  # the program would not say which file it misses
+            pass  # checked here, because the gRPC client would not say which file is missing
     return {"type": "tls", "config": {name: os.path.abspath(path) for name, path in files.items() if path}}
 
 
 def _bootstrap(addresses: Sequence[str], zone: str, credentials: dict[str, Any]) -> dict[str, Any]:
     servers = [{"server_uri": address, "channel_creds": [credentials], "server_features": ["xds_v3"]} for address in addresses]
-    # Clients in Go and Node refuse a node without a locality, also an empty one.
+    # Clients in Go and Node require a locality, even if it is empty.
     return {"xds_servers": servers, "node": {"id": socket.gethostname(), "locality": {"zone": zone}}}
 
 

@@ -1,8 +1,10 @@
-"""Completion scripts, one module a shell: ``script(commands)`` writes the table of ``rostra.cli.described`` in that shell's language.
+"""Generates completion scripts, with one module for each shell.
 
-A script holds the whole table, so that completing starts no Python. The rules are the same in all three: the leading words without a
-dash name the command; a word with a dash is one of its flags, ``-flag value`` or ``-flag=value``; other words are sub-commands,
-values that the usage line lists, or files.
+Each module's ``script(commands)`` translates the command descriptions from ``rostra.cli.described`` into that shell's language. A script
+contains all commands, so that completion does not start Python.
+
+The rules are the same in all three shells. The leading words without a dash name the command. A word with a dash is one of its flags, as
+``-flag value`` or ``-flag=value``. Other words are subcommands, values that the usage line lists, or files.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ SUMMARY_OF_GROUP = "Commands of this group"
 
 
 def words_after(prefix: str, commands: Sequence[CommandText]) -> dict[str, str]:
-    """The words that may follow ``prefix`` in the name of a command, each with what it does."""
+    """Returns the words that may follow ``prefix`` in the name of a command, each with its summary."""
     found: dict[str, str] = {}
     for command in commands:
         start = f"{prefix} " if prefix else ""
@@ -26,7 +28,7 @@ def words_after(prefix: str, commands: Sequence[CommandText]) -> dict[str, str]:
 
 
 def prefixes(commands: Sequence[CommandText]) -> list[str]:
-    """Every beginning of a command's name, the empty one and the whole name included."""
+    """Returns every prefix of whole words of every command name, including the empty prefix and the full name."""
     found = {""}
     for command in commands:
         parts = command.command.split()
@@ -35,5 +37,5 @@ def prefixes(commands: Sequence[CommandText]) -> list[str]:
 
 
 def values_listed(command: CommandText) -> tuple[str, ...]:
-    """What may follow the flags, where the usage line lists it: ``bash|zsh|fish``."""
+    """Returns the possible arguments if the usage line lists them, as in ``bash|zsh|fish``."""
     return tuple(command.arguments.split("|")) if "|" in command.arguments else ()

@@ -1,4 +1,4 @@
-"""Completion for bash 3.2 and later, without the package bash-completion."""
+"""Generates the completion script for bash 3.2 and later. It does not need the package bash-completion."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def script(commands: Sequence[CommandText]) -> str:
 
 
 def _values(commands: Sequence[CommandText]) -> Iterator[str]:
-    """A flag with a value: its choices, files, or nothing, but no other flag."""
+    """Yields a ``case`` branch for each flag that takes a value. It offers the choices, files or nothing, but never another flag."""
     for command in commands:
         for flag in command.flags:
             if flag.value:

@@ -1,4 +1,4 @@
-"""Completion for zsh, with what each word does."""
+"""Generates the completion script for zsh, with a description of each command and flag."""
 
 from __future__ import annotations
 

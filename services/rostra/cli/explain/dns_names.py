@@ -1,4 +1,4 @@
-"""For ``rostra explain``: asks the agent what a DNS name stands for, and whether its DNS really resolves it."""
+"""Tests DNS for ``rostra explain``: has the agent parse a DNS name, and resolve it with its own DNS server."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from rostra.errors import NotFound
 
 FAILING: Final = "failing"
 TAG: Final = "tag"
-"""Reasons why an instance is in no response."""
+"""Two reasons why an instance is in no DNS answer: the real query fails, or the instance lacks the requested tag."""
 
 Lookup: TypeAlias = Mapping[str, Any]
 """A response of ``/v1/console/dns``."""
 
 
 def look_up(api: Api, name: str) -> Lookup | None:
-    """Returns None if a proxy or ``block_endpoints`` bars the path."""
+    """Returns the agent's analysis of a DNS name, or None if a proxy or ``block_endpoints`` blocks the request."""
     try:
         found: Lookup = api.get("/v1/console/dns", "querying DNS", dict, {"name": name}, hints=False)
-        if found["result"] is None and found["kind"] not in ("outside", "invalid"):  # it may be of another datacenter
+        if found["result"] is None and found["kind"] not in ("outside", "invalid"):  # the name may belong to another datacenter
             found = api.get("/v1/console/dns", "querying DNS", dict, {"name": name, "dc": found["datacenter"]}, hints=False)
     except Refused as refused:
         if refused.code not in (FORBIDDEN, NOT_FOUND):
@@ -34,19 +34,19 @@ def look_up(api: Api, name: str) -> Lookup | None:
 
 
 def with_tag(rows: Sequence[Row], tag: str) -> list[Row]:
-    """Leaves the instances without the tag out of DNS."""
+    """Returns the rows, with the instances that lack the tag marked as not in DNS."""
     return [row if not tag or tag.lower() in map(str.lower, row["tags"]) else _left_out(row, TAG, tag) for row in rows]
 
 
 def as_resolved(rows: Sequence[Row], found: Lookup | None) -> list[Row]:
-    """Leaves all instances out of DNS if the real response has no record."""
+    """Returns the rows, with all instances marked as not in DNS if the real query returned no record."""
     if found is None or (result := found["result"]) is None or result["answered"]:
         return list(rows)
     return [_left_out(row, FAILING, _response(result)) if row["dns"] and row["dns"]["answered"] else row for row in rows]
 
 
 def explain_other(name: str, found: Lookup, *, as_json: bool) -> int:
-    """Explains a name that is not that of a service, and returns the exit code."""
+    """Explains a DNS name that does not refer to a service, and returns the exit code."""
     if (result := found["result"]) is None:
         raise NotFound(f'"{name}" is not visible: the token lacks {found["kind"]}:read on "{found["subject"]}"')
     if result["code"] == "NXDOMAIN" and not result["answered"]:

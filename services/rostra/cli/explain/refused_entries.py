@@ -1,4 +1,4 @@
-"""What the asked agent could not register, for ``rostra explain``."""
+"""Fetches and formats the registrations that the agent could not write to the catalog, for ``rostra explain``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ NOT_SERVED: Final = 501
 
 
 def refused_entries(api: Api, service: str) -> Sequence[Mapping[str, str]]:
-    """The refused entries that concern the service. An agent before version 0.5 tells none, and a replica has none."""
+    """Returns the refused registrations that concern the service.
+
+    An agent before version 0.5 reports none. A replica, which is a gateway without a node of its own, has none.
+    """
     try:
         return list(api.get("/v1/agent/refused", "asking for refused entries", list, {"service": service}, hints=False))
     except Refused as error:
@@ -23,7 +26,7 @@ def refused_entries(api: Api, service: str) -> Sequence[Mapping[str, str]]:
 
 
 def refusals_text(entries: Sequence[Mapping[str, str]]) -> str:
-    """A line for each entry, then each advice once."""
+    """Returns one line for each entry, followed by each distinct piece of advice."""
     lines = [f"This agent could not register {_name(entry)}: {entry['Reason']}" for entry in entries[:MOST_SHOWN]]
     if len(entries) > MOST_SHOWN:
         lines.append(f"-format=json lists {len(entries) - MOST_SHOWN} more.")

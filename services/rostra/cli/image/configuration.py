@@ -1,4 +1,7 @@
-"""Adds flags for the image's configuration directory, variables and volume. The agent reads and validates the files, also at a reload."""
+"""Builds agent flags from the conventions of Consul's image: its configuration directory, environment variables and data volume.
+
+The agent itself reads and validates the configuration files, both at startup and on a reload.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +80,7 @@ def _interface_flags(flags: Sequence[str], environ: Mapping[str, str]) -> list[s
 
 
 def _position_after(pattern: str, flags: Sequence[str]) -> int:
-    """Returns the position after the last flag whose name matches, and its value; 0 if there is none."""
+    """Returns the position after the last flag whose name matches, including its value. Returns 0 if no flag matches."""
     matches = (index + (1 if "=" in word else 2) for index, word in enumerate(flags) if re.match(rf"--?{pattern}(=|$)", word))
     return max(matches, default=0)
 
@@ -93,7 +96,7 @@ def _write_local_config(text: str, stack: ExitStack) -> Path:
 
 
 def _report_overrides(values: Sequence[RawValue]) -> None:
-    """Reports each setting of a file that the variable replaces, because Consul's image may prefer the file."""
+    """Warns about each setting in a file that ``CONSUL_LOCAL_CONFIG`` overrides, because Consul's image may prefer the file."""
     latest: dict[str, RawValue] = {}
     for each in values:
         before = latest.get(each.key.path, each)
@@ -103,8 +106,9 @@ def _report_overrides(values: Sequence[RawValue]) -> None:
 
 
 def _data_flags(command: str, values: Sequence[RawValue], named_files: Sequence[Path], environ: Mapping[str, str]) -> list[str]:
+    """Returns the ``-data-dir`` flag if one is needed. Raises ``RostraError`` if the data directory is not usable."""
     merged = merge(values, is_dev=False)
-    if merged.values["servers"]:  # A replica stores nothing.
+    if merged.values["servers"]:  # A replica (a DNS or gateway process without a node) stores nothing.
         return []
     given = [each for each in values if each.key.path == "data_dir"]
     explicit = [each for each in given if not _is_from_file(each) or _file_of(each) in named_files]

@@ -1,7 +1,7 @@
-"""Selects an agent's data directory.
+"""Selects the data directory of an agent in the container image.
 
-Consul's image uses its volume even if a file sets ``data_dir``, so many files name a path that was never used. Earlier releases of this
-image did use that path, if the command named the file.
+Consul's image uses its volume even if a configuration file sets ``data_dir``, so many files name a path that was never used. Earlier
+releases of rostra's image did use that path if the command line named the file. The selection must find the existing data in both cases.
 """
 
 from __future__ import annotations
@@ -19,8 +19,11 @@ ROSTRA_VOLUME: Final = Path("/var/lib/rostra")
 
 
 def select(configured: Path | None, volume: Path | None, *, is_explicit: bool) -> Path:
-    """Returns the directory of an agent without ``-data-dir``. ``configured`` is the ``data_dir`` of a file, ``is_explicit`` says that
-    the command names that file, and ``volume`` is ``CONSUL_DATA_DIR``."""
+    """Returns the data directory for an agent without ``-data-dir``.
+
+    ``configured`` is the ``data_dir`` from a file, and ``is_explicit`` says whether the command line names that file. ``volume`` is the
+    value of ``CONSUL_DATA_DIR``.
+    """
     default = volume or CONSUL_VOLUME
     if configured is not None:
         if _has_rostra_data(configured) or (is_explicit and is_consuls(configured)):
@@ -48,6 +51,7 @@ def _has_rostra_data(directory: Path) -> bool:
 
 
 def _unless_consuls(directory: Path) -> Path:
+    """Returns the directory. Raises ``RostraError`` if it holds Consul's data that has not been migrated."""
     if is_consuls(directory) and not _has_rostra_data(directory):
         owner = (directory / "serf").stat()
         raise RostraError(

@@ -1,4 +1,7 @@
-"""Runs a command in the image. ``rostra`` and ``consul`` also start here, so overriding the entry point skips no configuration."""
+"""The entry point of the container image. It runs the container's command, and applies the image's configuration to server commands.
+
+The image's ``rostra`` and ``consul`` executables also start here, so overriding the entry point skips no configuration.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from rostra.cli.output import complain
 from rostra.errors import RostraError
 
 WITH_LOW_PORTS = ("/opt/setpriv", "--inh-caps=+net_bind_service", "--ambient-caps=+net_bind_service")
-"""The image's copy of setpriv has this one file capability, and passes it on to a command."""
+"""Runs a command with permission to bind ports below 1024. The image's copy of setpriv has this one file capability, and passes it on."""
 
 
 def main() -> int:
@@ -44,7 +47,8 @@ def main() -> int:
 
 
 def full_command(words: Sequence[str]) -> list[str]:
-    """Returns a container's command with its program first. A subcommand takes precedence over a program of the same name."""
+    """Returns a container's command with the executable first. A subcommand of rostra takes precedence over an executable of the same
+    name."""
     import shutil
 
     first = words[0] if words else ""
@@ -93,7 +97,10 @@ def _run_server(command: str, flags: Sequence[str]) -> int:
 
 
 def _restart_with_low_ports() -> None:
-    """Returns only if the container denies the capability. That is not fatal, because many networks need none."""
+    """Re-executes this process with the capability to bind ports below 1024.
+
+    Returns only if the container denies the capability. That is not fatal, because many network setups do not need it.
+    """
     import subprocess
 
     try:
@@ -104,7 +111,7 @@ def _restart_with_low_ports() -> None:
             "If a port cannot be opened, add --cap-add=NET_BIND_SERVICE and remove no-new-privileges"
         )
         return
-    # The C library removes this variable from a program that has a file capability.
+    # The C library removes this variable from the environment of an executable that has a file capability.
     restored = [f"TMPDIR={os.environ['TMPDIR']}"] if "TMPDIR" in os.environ else []
     command = [sys.executable, "-P", *sys.argv]
     _replace_process([*WITH_LOW_PORTS, "/usr/bin/env", *restored, *command])
@@ -113,7 +120,7 @@ def _restart_with_low_ports() -> None:
 def _replace_process(command: list[str]) -> None:
     import signal
 
-    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, which the program would inherit.
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the new process would inherit that.
         signal.signal(number, signal.SIG_DFL)
     try:
         os.execvp(command[0], command)  # noqa: S606

@@ -1,8 +1,9 @@
 """Process 1 of a container. It reaps orphans, such as those of health probes, and forwards signals.
 
-A shell ignores SIGTERM as process 1. Otherwise it dies without passing the signal on, and dumb-init and tini then end the container before
-the agent has left. Signalling the whole group does not help either: a script that forwards the signal would send the agent a second one,
-which aborts its leave. So this process signals only its children, and then the processes that a killed child leaves behind.
+Existing init processes do not work if a shell script starts the agent. As process 1, a shell ignores SIGTERM. Under dumb-init or tini, it
+dies without forwarding the signal, and the container stops before the agent has left the cluster. Signalling the whole process group does
+not help either: a script that does forward the signal would send the agent a second one, which aborts its leave. This process therefore
+signals only its children, and then the orphans of a child that the signal has killed.
 """
 
 from __future__ import annotations
@@ -17,11 +18,14 @@ from typing import Final
 FORWARDED: Final = frozenset({signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2})
 AWAITED: Final = FORWARDED | {signal.SIGCHLD}
 SI_KERNEL: Final = 0x80
-"""The origin of a terminal's signal, which the whole foreground process group has received."""
+"""The ``si_code`` of a signal from the terminal. The whole foreground process group has received it, so it is not forwarded."""
 
 
 def continue_below_init() -> None:
-    """Forks, and returns only in the child. The parent exits with the child, or with the last process that has taken its place."""
+    """Forks, and returns only in the child. The parent becomes the init process.
+
+    It exits when the child has exited, or, if a forwarded signal killed the child, when the last of its orphans has.
+    """
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
     if child := os.fork():
         sys.exit(_supervise(child))

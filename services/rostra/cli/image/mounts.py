@@ -1,4 +1,7 @@
-"""The container's mounts, and errors that say how to make one usable. The image runs without root, so it cannot change their owner."""
+"""Inspects the container's mounts, and raises errors that explain how to make an unusable one work.
+
+The image runs without root, so it cannot change their owner itself.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What the commands for the history of keys share. Their requests are in ``rostra.client.history``."""
+"""Shared code of the commands for key history: parses points in time, sends the requests, and prints differences.
+
+The requests themselves are defined in ``rostra.client.history``, as generators ("dialogues") that yield requests and receive responses.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ def talk(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result
 
 
 def key_of(api: Api, options: Namespace) -> str:
-    """The key of the command line, or with ``-recurse`` its prefix."""
+    """Returns the key from the command line, or with ``-recurse`` the prefix."""
     key = KeyStore(api).name_of(key_argument(options.arguments), is_prefix=options.recurse)
     if not key and not options.recurse:
         raise BadRequest("Error! Missing KEY argument")
@@ -47,6 +50,7 @@ def key_of(api: Api, options: Namespace) -> str:
 
 
 def moment(flag: str, text: str) -> Moment:
+    """Parses a flag's value as a log index or a time. Rejects a local time that daylight saving time makes ambiguous."""
     try:
         if text.isdecimal():
             return int(text)
@@ -60,7 +64,7 @@ def moment(flag: str, text: str) -> Moment:
 
 
 def print_past(options: Namespace) -> None:
-    """``rostra kv get -at``."""
+    """Prints the values that keys had at an earlier index or time, for ``rostra kv get -at``."""
     if options.keys or options.detailed:
         raise BadRequest("Error! -at cannot be used with -keys or -detailed; kv history shows indexes and flags", field="at")
     api = Api(options)
@@ -74,13 +78,13 @@ def print_past(options: Namespace) -> None:
 
 
 def print_differences(differences: Iterable[Difference]) -> None:
-    """A line for each key, and below it the lines of its value that differ."""
+    """Prints one line for each key, followed by a diff of its value."""
     diff = LineDiff()
     for each in differences:
         print_line(f"{visible(each.key)}: {_described(each.before)} → {_described(each.after)}")
         for line in _changed_lines(each, diff):
             print_line(line)
-    sys.stdout.flush()  # a question may follow on standard error
+    sys.stdout.flush()  # a prompt may follow on standard error
 
 
 def _described(entry: Entry | None) -> str:

@@ -1,4 +1,4 @@
-"""Keys as the commands see them, over ``/v1/kv`` (https://developer.hashicorp.com/consul/api-docs/kv)."""
+"""The client that the commands use to read and write keys through ``/v1/kv`` (https://developer.hashicorp.com/consul/api-docs/kv)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DELAY_HEADER = "x-rostra-lock-delay"
 
 
 class KeyValue:
-    """A key with its value, from the JSON of the API. ``session`` holds the lock; it is empty if there is none."""
+    """A key with its value, from the JSON of the API. ``session`` is the ID of the lock holder, or empty."""
 
     def __init__(self, record: Mapping[str, Any]) -> None:
         self.key: str = record["Key"]
@@ -34,15 +34,17 @@ class KeyValue:
 
 
 class Written:
-    """Whether a write under a condition was done. If a lock is not free yet because its holder has died, rostra's agents say for how
-    many seconds."""
+    """The result of a conditional write.
+
+    ``is_done`` says whether it was applied. ``free_in_s`` is the remaining lock delay, which only rostra's agents report, or else 0.
+    """
 
     def __init__(self, is_done: bool, free_in_s: float) -> None:
         self.is_done, self.free_in_s = is_done, free_in_s
 
 
 class KeyStore:
-    """The keys behind one agent. Raises the errors of ``Api``; ``doing`` begins their text."""
+    """Reads and writes keys through one agent. Raises the errors of ``Api``, whose messages start with the description ``doing``."""
 
     def __init__(self, api: Api) -> None:
         self._api = api
@@ -51,26 +53,30 @@ class KeyStore:
         return next(iter(self.read(key)[1]), None)
 
     def read(self, key: str, index: int = 0, query: Mapping[str, str] | None = None) -> tuple[int, list[KeyValue]]:
-        """The index of the response, and the key, or with ``recurse`` in the query all keys that begin with it. With an ``index``, blocks
-        until the response is another one."""
+        """Returns the index of the response and the matching records: the key, or with ``recurse`` in the query all keys with that prefix.
+
+        With an ``index``, blocks until the result has changed since then.
+        """
         found, records = self._api.block(path_of_key(key), QUERYING, index, query, may_be_missing=True)
         return found, [KeyValue(record) for record in records or ()]
 
     def names(self, prefix: str, separator: str) -> list[str]:
-        """The keys that begin with the prefix, cut behind the next separator."""
+        """Returns the names of the keys with the prefix, truncated after the next separator."""
         query = {"keys": "", "separator": separator}
         return self._api.block(path_of_key(prefix), QUERYING, 0, query, may_be_missing=True)[1] or []
 
     def name_of(self, argument: str, *, is_prefix: bool) -> str:
-        """The key or prefix that an argument stands for. A slash at its start is cut, as by Consul, unless only the name with the slash has
-        keys: the API can store such names."""
+        """Returns the key or prefix that an argument refers to.
+
+        A leading slash is removed, as in Consul, unless keys exist only under the name with the slash. The API can store such names.
+        """
         cut = argument.removeprefix("/")
         if cut in (argument, ""):
             return cut
         exists = partial(self.names, separator="/") if is_prefix else self.get
         try:
             return argument if not exists(cut) and exists(argument) else cut
-        except Refused:  # the request that follows shows what matters of it
+        except Refused:  # the actual request will report the error if it matters
             return cut
 
     def put(self, key: str, value: bytes, query: Mapping[str, str] | None = None, doing: str = WRITING) -> Written:
@@ -80,17 +86,17 @@ class KeyStore:
         return Written(response.body.strip() == b"true", float(delay) if delay.replace(".", "", 1).isdecimal() else 0.0)
 
     def delete(self, key: str, query: Mapping[str, str] | None = None, doing: str = "deleting key") -> bool:
-        """Whether the condition in the query (``cas``) held."""
+        """Deletes the key. Returns whether the condition in the query (``cas``) held."""
         return self._api.ask("DELETE", path_of_key(key), doing, query).body.strip() == b"true"
 
 
 def path_of_key(key: str) -> str:
-    """A key is taken as it is written: its slashes are those of the path."""
+    """Returns the URL path of a key. Its slashes are not escaped."""
     return "/v1/kv/" + quote(os.fsencode(key))
 
 
 def key_argument(arguments: Sequence[str]) -> str:
-    """The key or prefix after the flags, empty if there is none."""
+    """Returns the only positional argument, or an empty string if there is none."""
     if len(arguments) > 1:
         raise BadRequest(f"Too many arguments (expected 1, got {len(arguments)})")
     return arguments[0] if arguments else ""

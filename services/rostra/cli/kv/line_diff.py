@@ -1,6 +1,6 @@
-"""The difference of two texts in the unified format, with a limit on the work. The search of ``difflib`` has none.
+"""Computes a unified diff of two texts, with a limit on the work. ``difflib`` is not used because it has no such limit.
 
-E. Myers, "An O(ND) Difference Algorithm and Its Variations", 1986.
+The algorithm is from E. Myers, "An O(ND) Difference Algorithm and Its Variations", 1986.
 """
 
 from __future__ import annotations
@@ -11,10 +11,11 @@ from typing import Final, NamedTuple
 CONTEXT: Final = 3
 """Unchanged lines before and after a change."""
 LINES_MAX: Final = 1_000_000
-"""Most lines of both texts together, from the first change to the last."""
+"""The maximum number of lines of both texts together, from the first change to the last."""
 STEPS_PER_LINE: Final = 4
 SPARE_STEPS: Final = 2_000_000
-"""Enough for about 1,000 moved lines. Lines that only one text has take no steps."""
+"""The budget of search steps beyond ``STEPS_PER_LINE``, enough for about 1,000 moved lines. Lines that occur in only one text cost no
+steps."""
 
 
 class _Change(NamedTuple):
@@ -25,7 +26,7 @@ class _Change(NamedTuple):
 
 
 class LineDiff:
-    """Compares texts. All of them share the spare steps, so the work for many texts grows only with their size."""
+    """Compares texts. All comparisons share one budget of ``SPARE_STEPS``, so the work for many texts grows only with their size."""
 
     def __init__(self) -> None:
         self._steps_left = SPARE_STEPS
@@ -49,7 +50,11 @@ class LineDiff:
         return (line for hunk in _hunks(start, [*reversed(equal), (old_end, new_end)]) for line in _lines(hunk, old, new))
 
     def _search(self, old: Sequence[str], new: Sequence[str]) -> list[list[int]] | None:
-        """``rounds[edits][removals]`` is how many old lines can be passed with so many edits, of which so many are removals."""
+        """Runs Myers' search, and returns None if the budget runs out.
+
+        In the result, ``rounds[edits][removals]`` is the furthest position in ``old`` that can be reached with that many edits, of which
+        ``removals`` are deletions.
+        """
         rounds: list[list[int]] = []
         while True:
             edits = len(rounds)
@@ -77,7 +82,7 @@ def _common_length(old: Iterable[str], new: Iterable[str]) -> int:
 
 
 def _last_edit(rounds: Sequence[Sequence[int]], edits: int, removals: int) -> tuple[int, int]:
-    """The old line after the last edit of the best path, and the number of removals before that edit."""
+    """Returns the position in the old text after the last edit of the best path, and the number of deletions before that edit."""
     if not edits:
         return 0, 0
     before = rounds[edits - 1]
@@ -87,7 +92,7 @@ def _last_edit(rounds: Sequence[Sequence[int]], edits: int, removals: int) -> tu
 
 
 def _walk_back(rounds: Sequence[Sequence[int]], old_count: int, new_count: int) -> Iterator[tuple[int, int]]:
-    """The numbers of the lines that stay, in both texts, the last first."""
+    """Yields the old and new line number of each unchanged line, from the last to the first."""
     removals = (len(rounds) - 1 + old_count - new_count) // 2
     for edits in reversed(range(len(rounds))):
         first, removals_before = _last_edit(rounds, edits, removals)
@@ -97,7 +102,7 @@ def _walk_back(rounds: Sequence[Sequence[int]], old_count: int, new_count: int) 
 
 
 def _hunks(start: int, equal: Iterable[tuple[int, int]]) -> list[list[_Change]]:
-    """The gaps between the equal lines. Gaps whose contexts touch are in one hunk."""
+    """Returns the changes between the equal lines, grouped into hunks. Changes whose contexts touch share a hunk."""
     hunks: list[list[_Change]] = []
     old_start = new_start = start
     for x, y in equal:
@@ -123,5 +128,5 @@ def _lines(hunk: Sequence[_Change], old: Sequence[str], new: Sequence[str]) -> I
 
 
 def _span(start: int, stop: int) -> str:
-    """Lines count from 1. An empty span names the line before it."""
+    """Formats a range for a hunk header. Lines count from 1, and an empty range names the line before it."""
     return str(stop) if stop - start == 1 else f"{min(start + 1, stop)},{stop - start}"

@@ -29,19 +29,19 @@ from rostra.cli.kv.key_store import KeyStore, KeyValue, Written
 from rostra.errors import Conflict, RostraError
 
 TTL_S: Final = 15
-"""Without a renewal, the session ends after one to two of these."""
+"""The TTL of the session. Without a renewal, it expires after one to two TTLs."""
 RENEW_S: Final = TTL_S / 6
-"""An outage can begin just before a renewal, so this time is missing from the longest outage that a lock survives."""
+"""Kept short, because an outage can start just before a renewal. A lock survives an outage of the TTL minus this interval."""
 RESPONSE_S: Final = TTL_S / 3
-"""For a renewal. A connection that hangs leaves time for another one."""
+"""Short enough that a hanging connection leaves time for another attempt."""
 RETRY_S: Final = 1.0
-"""Pause before what failed is tried again, and before a lock that is delayed for an unknown time."""
+"""The pause before retrying a failed request, or a lock whose remaining lock delay is unknown."""
 WAIT: Final = {"wait": f"{TTL_S}s"}
 """How long one read waits for a change."""
 
 
 class Session:
-    """A session of the agent's node. It ends with the node, or when it is not renewed."""
+    """A session of the agent's node. It is destroyed with the node, or when it is not renewed."""
 
     def __init__(self, api: Api, session_id: str) -> None:
         self._api = api
@@ -49,13 +49,13 @@ class Session:
 
     @classmethod
     def create(cls, api: Api, name: str, behavior: str = "release") -> Self:
-        """``behavior`` says what becomes of the keys that it holds when it ends: ``release`` or ``delete``."""
+        """Creates a session. ``behavior`` decides what happens to its locked keys when it is destroyed: ``release`` or ``delete``."""
         doing = "Lock acquisition failed: failed to create session"
         body = json.dumps({"Name": name, "TTL": f"{TTL_S}s", "Behavior": behavior}).encode()
         return cls(api, json.loads(api.ask("PUT", "/v1/session/create", doing, body=body).body)["ID"])
 
     def renew(self) -> None:
-        """Raises ``Refused`` with the code 404 if the session has ended."""
+        """Renews the session. Raises ``Refused`` with the code 404 if it no longer exists."""
         self._api.ask("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=RESPONSE_S)
 
     def destroy(self) -> None:
@@ -63,10 +63,10 @@ class Session:
 
 
 class Lock(ABC):
-    """What both kinds have in common. A read that fails is repeated up to ``retries`` times, RETRY_S apart."""
+    """The base class of ``Mutex`` and ``Semaphore``. A failed read is retried up to ``retries`` times, ``RETRY_S`` apart."""
 
     behavior: ClassVar[str]
-    """That the session must have."""
+    """The ``behavior`` with which the session must be created."""
     key: str
 
     def __init__(self, store: KeyStore, session: str, retries: int = 3) -> None:
@@ -83,8 +83,11 @@ class Lock(ABC):
         the keys are used for something else, or if ``release`` was called."""
 
     def release(self) -> None:
-        """Gives the lock back, if the session holds it. If ``acquire`` runs in another thread, waits for its write that is on its way, and
-        allows no more: a lock that is taken after its release is delayed when the session ends."""
+        """Releases the lock, if the session holds it.
+
+        If ``acquire`` runs in another thread, waits for its write in flight and prevents further ones. Otherwise the lock could be acquired
+        after this release, and destroying the session would then start a lock delay.
+        """
         self._is_given_up = True
         with self._claiming:
             self._release()
@@ -98,7 +101,7 @@ class Lock(ABC):
 
     @abstractmethod
     def _is_held(self, index: int) -> tuple[bool, int]:
-        """Whether the session holds the lock, once the keys are others than at ``index``; and the index of this answer."""
+        """Blocks until the keys have changed since ``index``. Returns whether the session holds the lock, and the new index."""
 
     def wait_until_lost(self) -> None:
         """Returns when the session does not hold the lock any more. Raises an error if that is unknown."""
@@ -107,7 +110,7 @@ class Lock(ABC):
             is_held, index = self._is_held(index)
 
     def _claim(self, key: str, value: bytes, query: Mapping[str, str]) -> Written:
-        """A write of ``acquire``."""
+        """Writes a key for ``acquire``. Raises ``Conflict`` after ``release`` has been called."""
         with self._claiming:
             if self._is_given_up:
                 raise Conflict("the lock was given up")
@@ -120,7 +123,7 @@ class Lock(ABC):
             try:
                 return self._store.read(key, index, query)
             except RostraError:
-                index = 0  # the next response may be another server's
+                index = 0  # the next response may come from another server
                 time.sleep(RETRY_S)
         return self._store.read(key, index, query)
 
@@ -129,7 +132,7 @@ class Mutex(Lock):
     """One holder: the session that has locked the key ``PREFIX/.lock``."""
 
     FLAGS: Final = 0x2DDCCBC058A50C18
-    """They mark the key, so that no other one is taken for a lock."""
+    """The flags value that identifies the key as a mutex, so that an ordinary key is not mistaken for one."""
     behavior = "release"
 
     def __init__(self, store: KeyStore, prefix: str, session: str, retries: int = 3) -> None:
@@ -148,7 +151,7 @@ class Mutex(Lock):
                 is_refused = False
                 on_wait()
                 continue
-            if is_refused:  # free, and yet not to be had: its last holder has died, and the lock is delayed
+            if is_refused:  # free but refused: its last holder has died, and the lock delay is running
                 time.sleep(RETRY_S)
             written = self._claim(self.key, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
             if written.is_done:
@@ -170,8 +173,10 @@ class Mutex(Lock):
 
 
 class Semaphore(Lock):
-    """Up to ``limit`` holders, listed in the key ``PREFIX/.lock``. Each session that wants to be one has a key ``PREFIX/SESSION``, which
-    is deleted with it."""
+    """Up to ``limit`` holders, which are listed in the key ``PREFIX/.lock``.
+
+    Each contending session locks its own key ``PREFIX/SESSION``, which is deleted together with the session.
+    """
 
     FLAGS: Final = 0xE0F69A2BAA414DE0
     behavior = "delete"
@@ -194,7 +199,7 @@ class Semaphore(Lock):
                 continue
             if self._claim(self.key, *self._change(lock, holders | {self._session})).is_done:
                 return
-            index = 0  # somebody else was faster
+            index = 0  # another contender changed the key first
 
     def _is_held(self, index: int) -> tuple[bool, int]:
         index, records = self._read(self._folder, index, {"recurse": "", "consistent": ""})
@@ -216,12 +221,12 @@ class Semaphore(Lock):
         return lock is None or self._store.delete(self.key, {"cas": str(lock.modify_index)})
 
     def _living(self, records: Sequence[KeyValue]) -> tuple[KeyValue | None, set[str]]:
-        """The key of the lock, and the holders in it whose sessions have not ended."""
+        """Returns the record of the lock key, and those of its holders whose sessions still exist."""
         lock = next((record for record in records if record.key == self.key), None)
         return lock, self._holders(lock) & {record.session for record in records}
 
     def _holders(self, lock: KeyValue | None) -> set[str]:
-        """Raises ``Conflict`` if the key is no semaphore, or one with another limit."""
+        """Returns the holders that the key lists. Raises ``Conflict`` if it is not a semaphore, or has a different limit."""
         if lock is None:
             return set()
         if lock.flags != self.FLAGS:
@@ -236,11 +241,11 @@ class Semaphore(Lock):
         return holders
 
     def _change(self, lock: KeyValue | None, holders: set[str]) -> tuple[bytes, Mapping[str, str]]:
-        """The value and the query that write the holders, unless somebody else has changed the key since it was read."""
+        """Returns the value and the query for a check-and-set write of the holders."""
         value = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)}, separators=(",", ":"))
         return value.encode(), {"cas": str(lock.modify_index if lock else 0), "flags": str(self.FLAGS)}
 
 
 def joined(prefix: str, name: str) -> str:
-    """The name in the folder that the prefix stands for, with one slash between all parts."""
+    """Returns the key ``PREFIX/NAME``, with exactly one slash between all parts."""
     return posixpath.join(posixpath.normpath(prefix.strip("/") or "."), name).removeprefix("./")

@@ -1,8 +1,8 @@
-"""The work of ``rostra move check`` and ``rostra move diff`` (docs/guides/operate/from-consul.md).
+"""The implementation of ``rostra move check`` and ``rostra move diff`` (docs/guides/operate/from-consul.md).
 
-``sources``      a snapshot file, or the snapshot of a running cluster, as a stream of records
-``forecast``     what a move would lose, what to set, and how long the pause is
-``compared``     the part of a record that counts in a comparison
-``differences``  the records of two sources in a temporary database, and their differences
-``permissions``       asks two running clusters what each token may do
+``sources``      reads a snapshot file, or the snapshot of a running cluster, as a stream of records
+``forecast``     predicts what a migration would lose, which settings it needs, and its downtime
+``compared``     reduces a record to the fields that matter in a comparison
+``differences``  stores the records of two sources in a temporary database, and finds their differences
+``permissions``  compares what each token may do in two running clusters
 """

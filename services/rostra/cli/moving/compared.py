@@ -1,7 +1,8 @@
-"""The part of a record that counts in a comparison of two clusters.
+"""Reduces a record to the fields that matter when ``rostra move diff`` compares two clusters.
 
-Fields have Consul's names, and an empty one equals an absent one. What each product makes for itself is left out: the service ``consul``,
-the built-in policies, node metadata that begins with ``consul-``, coordinates, outputs of checks, and all indexes except those of keys.
+Fields have Consul's names, and an empty field equals an absent one. Data that each product generates itself is omitted: the service
+``consul``, the built-in policies, node metadata that starts with ``consul-``, coordinates, the output of checks, and all indexes except
+those of keys.
 """
 
 from __future__ import annotations
@@ -21,18 +22,18 @@ from rostra.common.model.sessions import Session
 
 _INDEXES: Final = ("CreateIndex", "ModifyIndex")
 _MAPS_OF_USERS: Final = ("Meta", "NodeMeta", "ServiceMeta")
-"""In these, a key with an empty value differs from no key."""
+"""In these maps, a key with an empty value differs from an absent key."""
 
 
 class Compared(NamedTuple):
-    """``key`` identifies the record among those of its kind."""
+    """The fields to compare. ``key`` identifies the record among those of its kind."""
 
     key: bytes
     fields: dict[str, Any]
 
 
 def compared(record: Record) -> Compared | None:
-    """None if the record does not count."""
+    """Returns the comparable form of a record, or None if the record is not compared."""
     match record:
         case KeyValue():
             return Compared(record.key, _without_empty(to_consul(record)))
@@ -62,7 +63,7 @@ def compared(record: Record) -> Compared | None:
 
 
 def place(node: str, entry_id: str) -> str:
-    """The key of a service or check. The catalog compares both parts without case."""
+    """Returns the key of a service or check. It is in lower case, because the catalog ignores case in both parts."""
     return f"{node}\0{entry_id}".lower()
 
 
@@ -71,7 +72,7 @@ def _of(record: Any, key: str) -> Compared:
 
 
 def _without_empty(value: Any, *, keeps_empty: bool = False) -> Any:
-    """Also sorts maps."""
+    """Returns the value with all empty fields removed and all maps sorted, recursively."""
     if isinstance(value, dict):
         pairs = ((name, _without_empty(each, keeps_empty=name in _MAPS_OF_USERS)) for name, each in sorted(value.items()))
         return {name: each for name, each in pairs if each or keeps_empty}

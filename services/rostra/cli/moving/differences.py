@@ -1,6 +1,7 @@
-"""The differences between the records of two sources.
+"""Finds the differences between the records of two clusters or snapshots, for ``rostra move diff``.
 
-The records wait in a temporary database on disk, so memory does not grow with them. Of their fields it has only digests.
+The records are stored in a temporary SQLite database on disk, so memory does not grow with their number. It holds only digests of their
+fields.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session, SessionBehavior
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(KINDS)}
-"""Checks come before the sessions that are bound to them, and these before their keys and queries."""
+"""The order of comparison. Checks precede the sessions that depend on them, and sessions precede their keys and queries, so that an expiry
+can explain the later differences."""
 _UNEQUAL: Final = """
     SELECT a.rank, a.key, a.kind, a.name, a.digests, b.digests, a.facts, b.facts FROM first a LEFT JOIN second b USING (rank, key)
     WHERE a.digests IS NOT b.digests
@@ -35,7 +37,7 @@ _UNEQUAL: Final = """
 
 
 class How(enum.Enum):
-    """``EXPIRED``: time alone explains the difference. ``UNKNOWN``: the record could not be compared."""
+    """How a record differs. ``EXPIRED`` means that elapsed time alone explains it, and ``UNKNOWN`` that it could not be compared."""
 
     ONLY_FIRST = "only in the first"
     ONLY_SECOND = "only in the second"
@@ -45,7 +47,7 @@ class How(enum.Enum):
 
 
 class Difference(Struct, frozen=True, rename="pascal"):
-    """``detail`` names the fields that differ, or the reason. Nothing in it is a secret or a value."""
+    """One difference. ``detail`` names the fields that differ, or gives a reason. It never contains a secret or a value."""
 
     kind: str
     name: str
@@ -57,22 +59,22 @@ class Difference(Struct, frozen=True, rename="pascal"):
 
 
 class Differences:
-    """Takes the records of the sides ``first`` and ``second``, and yields their differences. Raises ``sqlite3.Error``."""
+    """Stores the records of the sides ``first`` and ``second``, and yields their differences. Raises ``sqlite3.Error``."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
         self._expired_checks: set[str] = set()
         self._expired_sessions: dict[str, bool] = {}
-        """By ID: whether the session deletes its keys."""
+        """The expired sessions by ID, each with whether it deletes its keys."""
 
     def add(self, side: str, records: Iterable[Record]) -> int:
-        """Returns the number of records that count."""
+        """Stores the records of one side, and returns how many of them are compared."""
         self._database.execute(f"CREATE TABLE {side} (rank, key, kind, name, digests, facts, PRIMARY KEY (rank, key)) WITHOUT ROWID")
         rows = filter(None, map(_row, records))
         return self._database.executemany(f"INSERT OR REPLACE INTO {side} VALUES (?, ?, ?, ?, ?, ?)", rows).rowcount  # noqa: S608
 
     def found(self, *, expired_at_ns: int | None) -> Iterator[Difference]:
-        """With ``expired_at_ns``, the time now, differences that the passing of time explains are ``EXPIRED``."""
+        """Yields the differences. If ``expired_at_ns`` gives the current time, those that elapsed time explains are marked ``EXPIRED``."""
         for _, key, kind, name, *packed in self._database.execute(_UNEQUAL):
             first, second, before, after = (None if each is None else msgpack.unpackb(each) for each in packed)
             fields = [] if first is None or second is None else [each for each in first | second if first.get(each) != second.get(each)]
@@ -87,7 +89,10 @@ class Differences:
                 yield Difference(kind, name, how, ", ".join(sorted(fields)))
 
     def _has_expired(self, kind: str, key: bytes, before: Any, after: Any, fields: list[str], now_ns: int) -> bool:
-        """``before`` and ``after`` are the ``_facts`` of both sides; ``after`` is None if the record is gone."""
+        """Whether expiry explains a difference.
+
+        ``before`` and ``after`` are the ``_facts`` of the first and second side. ``after`` is None if the second side lacks the record.
+        """
         match kind:
             case "check" if fields == ["Status"] and after["is_critical"] and (before["is_ttl"] or after["is_ttl"]):
                 self._expired_checks.add(key.decode())
@@ -116,7 +121,7 @@ def _row(record: Record) -> tuple[object, ...] | None:
 
 
 def _facts(record: Record) -> dict[str, object]:
-    """What decides whether the record can expire."""
+    """Returns the properties that decide whether the record can expire."""
     match record:
         case Check():
             return {"is_ttl": record.type == "ttl", "is_critical": record.status is HealthStatus.CRITICAL}
@@ -132,5 +137,5 @@ def _facts(record: Record) -> dict[str, object]:
 
 
 def has_ttl(session: Session) -> bool:
-    """A TTL of ``0s`` is none."""
+    """Whether the session has a TTL. ``0s`` counts as none."""
     return any(digit in session.ttl for digit in "123456789")

@@ -1,4 +1,4 @@
-"""What a move from Consul would lose, what to set for it, and how long its pause is."""
+"""Predicts for ``rostra move check`` what a migration from Consul would lose, which settings it needs, and its downtime ("pause")."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ from rostra.common.model.sessions import Session
 from rostra.config import Review
 
 FIXED_PAUSE_S: Final = 30
-"""Two starts of all agents at once, with their elections."""
+"""The fixed part of the downtime: starting all agents twice, including the elections."""
 RECORDS_PER_S: Final = 2_000
 BYTES_PER_S: Final = 5 << 20
-"""Of a save, a restore and a comparison together, on one core."""
+"""The throughput of a save, a restore and a comparison together, on one core."""
 MIB: Final = 1 << 20
 TRANSACTION_BYTES: Final = 4096
-"""Of a transaction around its value, which is in base64."""
+"""The size of a transaction in addition to its base64 value."""
 
 
 class Forecast(Struct, rename="pascal"):
-    """Each list has lines for people, without secrets. ``refused`` and ``lost`` need a decision before the move."""
+    """The findings, as readable lines without secrets. Those in ``refused`` and ``lost`` need a decision before the migration."""
 
     refused: list[str] = []
     lost: list[str] = []
@@ -44,7 +44,7 @@ class Forecast(Struct, rename="pascal"):
     other_datacenters: set[str] = set()
     pause_seconds: int | None = None
     lock_delay_seconds: int | None = None
-    """The longest one of a session. The way back must last at least as long."""
+    """The longest lock delay of any session. A rollback to Consul must take at least this long."""
 
     def add_configuration(self, review: Review) -> None:
         values: Mapping[str, Any] = review.values
@@ -67,7 +67,7 @@ class Forecast(Struct, rename="pascal"):
             self.not_checked.append("services and checks that were registered over HTTP: data_dir is not a readable Consul data directory")
 
     def add_snapshot(self, source: Source, values: Mapping[str, Any]) -> None:
-        """``values`` are those of the configuration, if there is one."""
+        """Adds the findings from a snapshot. ``values`` holds the settings of the configuration, if one was given."""
         records = largest = with_ttl = 0
         delay_ns = Session("", "").lock_delay_ns
         for record in source.records():
@@ -95,7 +95,10 @@ class Forecast(Struct, rename="pascal"):
         self.lock_delay_seconds = math.ceil(delay_ns / 10**9)
 
     def _advise(self, index: int, largest: int, values: Mapping[str, Any]) -> None:
-        """A first index that is configured must leave room for Consul's writes until the move."""
+        """Recommends the first log index and the size limits.
+
+        An already configured first index is accepted only if it leaves room for Consul's writes until the migration.
+        """
         key = "etcd.first_index" if values.get("etcd.endpoints") else "raft_first_index"
         if values.get(key, 0) <= (index + advised_first_index(index)) // 2:
             self.settings[key] = advised_first_index(index)

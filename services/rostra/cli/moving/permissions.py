@@ -1,8 +1,10 @@
-"""Asks two running clusters what each token may do. Equal records can give other permissions: the default policy may differ, and so may the
-reading of an unusual rule.
+"""Compares what each token may do in two running clusters, for ``rostra move diff``.
 
-The questions are about each name in the token's rules and identities, a longer name, and a name that no rule has. Tokens with the same
-links have the same permissions, so only one of them is asked for. Each cluster gets only secrets from its own snapshot.
+Equal records can still give different permissions: the default policy may differ, and so may the interpretation of an unusual rule.
+
+Both clusters get the same authorization checks. They cover each name in the token's rules and identities, a longer name with that prefix,
+and a name that no rule has. Tokens with the same policies, roles and identities have the same permissions, so only one of them is checked.
+A cluster is sent only secrets that are in its own snapshot.
 """
 
 from __future__ import annotations
@@ -34,14 +36,14 @@ Subject = tuple[str, str]
 
 
 class Grant(msgspec.Struct):
-    """What a policy, role or token names, and the IDs of its policies and roles."""
+    """The resources that a policy, role or token names, and the IDs of the policies and roles that it links to."""
 
     subjects: list[Subject]
     links: list[str]
 
 
 class PermissionComparison:
-    """Notes the tokens of both sides while their records pass, and then compares their permissions."""
+    """Collects the tokens of both sides while their records are read, and then compares their permissions."""
 
     def __init__(self, database: sqlite3.Connection, now_ns: int) -> None:
         self._database = database
@@ -50,6 +52,7 @@ class PermissionComparison:
         database.execute("CREATE TABLE tokens (side, accessor, secret, name, content, PRIMARY KEY (side, accessor))")
 
     def noting(self, side: str, records: Iterable[Record]) -> Iterator[Record]:
+        """Yields the records unchanged, and stores the policies, roles and unexpired tokens among them."""
         for record in records:
             if isinstance(record, Policy | Role):
                 self._database.execute("INSERT OR IGNORE INTO grants VALUES (?, ?)", (record.id, _grant(record)))
@@ -59,6 +62,7 @@ class PermissionComparison:
             yield record
 
     def found(self, first: Source, second: Source) -> Iterator[Difference]:
+        """Yields a difference for each group of equal tokens whose permissions differ between the clusters, or cannot be checked."""
         groups = self._database.execute("""
             SELECT min(a.rowid), count(*) FROM tokens a JOIN tokens b USING (accessor, secret, content)
             WHERE a.side = 'first' AND b.side = 'second' GROUP BY a.content

@@ -1,7 +1,7 @@
-"""A snapshot file, or a running cluster, as a stream of records.
+"""Reads a snapshot file or a running cluster as a stream of records, for ``rostra move``.
 
-A cluster is read by ``GET /v1/snapshot``. That is the state of one moment, and it is complete or refused. The lists of the API would be
-shorter for a token that sees only a part, and Consul before 1.11 does not say so.
+A cluster is read with ``GET /v1/snapshot``, which returns a consistent state and is either complete or refused. The list endpoints are not
+used: they omit what the token may not see, and Consul before 1.11 does not report that.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ _FLAGS: Final = {
 
 
 class Source:
-    """The file ``name``; with ``flags``, the cluster that they name. ``reader`` has the findings once ``records`` has ended."""
+    """The snapshot file ``name``, or with ``flags`` the running cluster that they name.
+
+    After ``records`` is exhausted, ``reader`` has the findings about records that could not be read completely.
+    """
 
     def __init__(self, name: str, flags: Namespace | None = None, *, key_file: str = "") -> None:
         self.name = name
@@ -47,14 +50,14 @@ class Source:
         return self._flags is not None
 
     def api(self, token: str = "") -> Api:
-        """The cluster, with its own token or with this one. A token from a flag is never replaced by one from a variable."""
+        """Returns a client for the cluster, with ``token`` if given. A token from a flag always takes precedence over the environment."""
         flags = vars(self._flags) | ({"token": token, "token_file": ""} if token else {})
         has_token = flags["token"] or flags["token_file"]
         environ = {name: value for name, value in os.environ.items() if not (has_token and name.startswith("CONSUL_HTTP_TOKEN"))}
         return Api(Namespace(**flags), environ)
 
     def records(self) -> Iterator[Record]:
-        """Raises ``RostraError`` unless the whole state was read."""
+        """Yields all records. Raises ``RostraError`` unless the whole state could be read."""
         try:
             yield from self.reader.read(self._downloaded() if self.is_running else self._from_file())
         except BadSnapshot as error:
@@ -82,7 +85,10 @@ def add_source_flags(parser: Parser, side: str) -> None:
 
 
 def source_of(word: str, side: str, options: Namespace) -> Source:
-    """Only a word that looks like an address is one, so that no token is sent to the misspelt name of a file."""
+    """Returns the source that an argument names.
+
+    It counts as an address only if it clearly looks like one, so that no token is sent to a host because of a misspelt file name.
+    """
     if os.path.exists(word) or not _ADDRESS.fullmatch(word):
         return Source(word, key_file=options.key_file)
     flags = {name.replace("-", "_"): getattr(options, f"{side}-{name}".replace("-", "_")) for name in _FLAGS}

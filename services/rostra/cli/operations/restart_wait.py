@@ -1,7 +1,7 @@
 """``rostra operator autopilot state -wait``: waits until the next server may be restarted.
 
-The leader notices some faults only after seconds, so one good answer proves nothing just after a restart. The same good answer must last
-for ``STEADY_S``. Only routes that version 0.5 has are used, because an upgrade begins with such servers.
+The leader notices some faults only after several seconds, so one healthy response proves nothing just after a restart. The same result must
+persist for ``STEADY_S``. Only routes that version 0.5 has are used, because an upgrade starts with such servers.
 """
 
 from __future__ import annotations
@@ -17,27 +17,27 @@ from rostra.cli.output import complain, print_line
 from rostra.errors import Unavailable
 
 STEADY_S: Final = 20.0
-"""Longer than the leader takes to learn of any fault of a server. The slowest is a port that serves no reads: 15 s, and then gossip."""
+"""Longer than the leader needs to detect any fault of a server. The slowest case is a port that serves no reads: 15 s, plus gossip."""
 LEAST_LIMIT_S: Final = 30.0
 POLL_S: Final = 1.0
 RESPONSE_S: Final = 15.0
 REPEAT_S: Final = 5.0
-"""The least time between two lines of progress for the same outcome. A reason may have a figure that changes with every response."""
+"""The minimum time between two progress lines for the same outcome. A reason may contain a number that changes with every response."""
 NOT_IMPLEMENTED: Final = 501
 
 
 class Look(NamedTuple):
-    """The result of asking once."""
+    """The result of one poll of the cluster's health."""
 
     text: str
     code: int | None = None
     """The exit code if this result lasts for ``STEADY_S``. None: wait for another result."""
     history: object = None
-    """Changes with each election, and whenever a server was not healthy, also between two looks."""
+    """A value that changes with each election, and whenever a server was unhealthy, even between two polls."""
 
 
 def wait(api: Api, limit_s: float, *, is_own_datacenter: bool) -> int:
-    """Returns the exit code. The progress goes to standard error."""
+    """Polls until a result has persisted or ``limit_s`` has passed, and returns the exit code. The progress goes to standard error."""
     since = time.monotonic()
     deadline = since + limit_s
     last: Look | None = None
@@ -65,7 +65,7 @@ def wait(api: Api, limit_s: float, *, is_own_datacenter: bool) -> int:
 
 
 def _look(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> Look:
-    """A refusal also has to last: an agent that has just started may not know the token yet."""
+    """Polls the cluster once. Even a permission error must persist, because an agent that has just started may not know the token yet."""
 
     def get(path: str) -> Any:
         return json.loads(api.ask("GET", path, "The query to the agent failed", timeout_s=timeout_s).body)
@@ -97,7 +97,7 @@ def _lacks_right(api: Api) -> str:
 
 
 def _of_cluster(cluster: Mapping[str, Any]) -> Look:
-    """Judges a response of ``/v1/console/cluster``."""
+    """Evaluates a response of ``/v1/console/cluster``."""
     if not cluster["from_leader"]:
         return Look(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
     servers = [each for each in cluster["servers"] if each["voter"] or not each.get("dev")]  # dev agents get no vote

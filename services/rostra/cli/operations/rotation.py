@@ -1,6 +1,11 @@
-"""The decisions of ``rostra rotate all`` (docs/design/admission.md#compromised-servers). Pure.
+"""Decides the steps of ``rostra rotate all``, which locks out an attacker (docs/design/admission.md#compromised-servers). Pure.
 
-``seen`` is always a response of ``GET /v1/operator/secrets/holders``.
+A *holder* is a node, invitation, token or auth method with access to secrets. ``seen`` is always a response of ``GET
+/v1/operator/secrets/holders``, which lists them.
+
+The attacker may still be active. The procedure therefore first repeats the *lockout*: it removes untrusted holders and changes the backup
+key and the management token, until the log shows that no other access was granted in between. Only then does it change the CA and the
+gossip key.
 """
 
 from __future__ import annotations
@@ -17,14 +22,14 @@ Seen = Mapping[str, Any]
 
 NODES: Final = ("server", "client")
 MAX_ROUNDS: Final = 5
-"""Each round may change the CA, and a client that is off survives six changes."""
+"""The maximum number of lockout attempts. Each may lead to a CA rotation, and an offline client survives only six of those."""
 MAX_SWEEPS: Final = 3
-"""Removals before the token is replaced in any case: the thief may be using that very token."""
+"""The number of removal passes after which the token is replaced regardless, because the attacker may be using that very token."""
 _REMOVAL_ORDER: Final = ("token", "rights", "auth method", "invitation", "server", "client")
 
 
 class Step(enum.Enum):
-    """The value is the line that announces the step."""
+    """A step of the rotation. The value is the line that announces it."""
 
     REMOVE = "Revoking access for the compromised secrets"
     BACKUP_KEY = "Changing the backup key"
@@ -35,20 +40,20 @@ class Step(enum.Enum):
 
 @dataclass
 class Progress:
-    """All that the command needs to continue."""
+    """The state that the command saves to a file, so that it can continue after an interruption."""
 
     kept: dict[str, int]
-    """The index of each node and auth method that stays, by ``key_of``. Another index shows another machine, or a change."""
+    """The index of each trusted node and auth method, by ``key_of``. A different index means that the record was replaced or changed."""
     stolen: list[str]
-    """The names that the operator has given."""
+    """The names of the compromised nodes, as the operator gave them."""
     backup_key: str | None = None
-    """The new public key, which the caller sets in the step ``BACKUP_KEY``; empty until then. None: the key stays."""
+    """The new public key, which the caller sets in the step ``BACKUP_KEY``; empty until then. None if the key is not changed."""
     closed_index: int = 0
-    """The log index at which the token got a secret that nobody else could read; 0: not yet."""
+    """The log index at which the lockout succeeded: the token got a secret that no one else could read. 0 until then."""
     leaked_authority: str = ""
     """The fingerprint of the CA at that index."""
     has_gossip_key: bool = False
-    """Whether the gossip key was changed since."""
+    """Whether the gossip key has been changed since that index."""
     removed: list[str] = field(default_factory=list)
     """The nodes that the caller has removed."""
     is_done: bool = False
@@ -62,8 +67,11 @@ def key_of(holder: Holder) -> str:
 
 
 def plan(seen: Seen, stolen: Collection[str], keep: Collection[str] | None, earlier: Progress | None = None) -> Progress:
-    """Decides what stays. Without ``keep``, these are all nodes that are not stolen, or those of an ``earlier`` run. That run continues
-    unless it has kept something else, or a further name is stolen: that node may know its secrets."""
+    """Decides which holders to keep, and returns the progress to start from.
+
+    Without ``keep``, it keeps all nodes that are not compromised, limited to those that an unfinished ``earlier`` run kept. The earlier run
+    is continued, unless it kept different holders or a further node is now named as compromised: that node may know the run's new secrets.
+    """
     nodes = [each for each in seen["Holders"] if each["Kind"] in NODES and each["Index"]]
     names = {each["Name"].lower() for each in nodes}
     if seen["Open"]:
@@ -91,13 +99,16 @@ def plan(seen: Seen, stolen: Collection[str], keep: Collection[str] | None, earl
 
 
 def unwanted(progress: Progress, seen: Seen) -> list[Holder]:
-    """What must go, in order: first what can admit a node, and servers that are off before the others, whose votes are needed."""
+    """Returns the holders to remove, in order.
+
+    Anything that can admit a node comes first. Offline servers precede running ones, whose votes are still needed.
+    """
     found = (each for each in seen["Holders"] if progress.kept.get(key_of(each)) != each["Index"])
     return sorted(found, key=lambda each: (_REMOVAL_ORDER.index(each["Kind"]), each["Alive"]))
 
 
 def steps(progress: Progress, seen: Seen) -> Generator[Step, Seen, None]:
-    """The caller stores ``progress``, takes the step, and sends what it sees afterwards."""
+    """Yields the steps. For each, the caller saves ``progress``, performs the step, and sends back the new list of holders."""
     rounds = 0
     while not progress.is_done:
         _require_servers(progress, seen)
@@ -118,8 +129,11 @@ def steps(progress: Progress, seen: Seen) -> Generator[Step, Seen, None]:
 
 
 def _close(progress: Progress, seen: Seen) -> Generator[Step, Seen, Seen]:
-    """The backup key comes first, because a backup has the new token. The token is safe only if nothing else could read it, and nothing
-    was granted between that look and its change."""
+    """Yields the steps of one lockout attempt, and records in ``progress`` whether it succeeded.
+
+    The backup key is changed before the token, because a backup contains the new token. The new token is safe only if no untrusted holder
+    existed at the last check, and no permission was granted between that check and the token's change.
+    """
     progress.closed_index, progress.has_gossip_key = 0, False
     for _ in range(MAX_SWEEPS):
         if unwanted(progress, seen):
@@ -141,7 +155,8 @@ def _has_backup_key(progress: Progress, seen: Seen) -> bool:
 
 
 def _require_servers(progress: Progress, seen: Seen) -> None:
-    """With the stolen CA, a machine can enter Raft under the name of a server that is off."""
+    """Raises ``Conflict`` if a trusted server is offline, because with the compromised CA another machine could join Raft under its
+    name."""
     for each in seen["Holders"]:
         if each["Kind"] == "server" and progress.kept.get(key_of(each)) == each["Index"] and not each["Alive"] and not seen["Engine"]:
             name = each["Name"]

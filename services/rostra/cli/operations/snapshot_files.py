@@ -1,4 +1,4 @@
-"""The file, pipe, directory or bucket from which a command reads a backup."""
+"""Opens a backup for a command, from a file, a pipe, a directory or a bucket. An encrypted ("sealed") backup is decrypted."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ STANDARD_INPUT = ("-", "/dev/stdin")
 
 
 class Source(NamedTuple):
-    """The bytes of the plain file. ``name`` says which one it is. A pipe and a sealed file have no ``size``."""
+    """The decrypted bytes of a backup. ``name`` is the file that was chosen. ``size`` is None for a pipe or an encrypted file."""
 
     name: str
     parts: Iterator[bytes]
@@ -29,7 +29,7 @@ def add_key_flag(parser: Parser) -> None:
 
 @contextmanager
 def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]:
-    """Opens a backup as ``open_backup`` does, or standard input for ``-``. A bar with the word ``doing`` shows how much of it is read."""
+    """Opens a backup as ``open_backup`` does, or standard input for ``-``. Shows a progress bar labelled ``doing``."""
     keys = Keys(key_file)
     with nullcontext(_standard_input(path)) if path in STANDARD_INPUT else open_stored(path, keys) as stored:
         for note in stored.notes:

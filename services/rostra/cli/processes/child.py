@@ -1,4 +1,4 @@
-"""A program that a command runs, and ends with everything that the program has started."""
+"""Runs a child process for ``rostra lock`` or ``rostra watch``, and terminates it together with all its descendants."""
 
 from __future__ import annotations
 
@@ -14,23 +14,27 @@ from contextlib import suppress
 from typing import Final, Self
 
 GRACE_S: Final = 5.0
-"""From SIGTERM to SIGKILL."""
+"""The time between SIGTERM and SIGKILL."""
 GUARD: Final = os.path.join(os.path.dirname(__file__), "child_guard.py")
 SHELL: Final = "/bin/sh"
 
 
 def command_line(arguments: Sequence[str], *, in_shell: bool) -> Sequence[str]:
-    """What to start for the words of a command line: a program with its arguments, or the user's shell with all of it."""
+    """Returns the command to execute: the arguments themselves, or with ``in_shell`` the user's shell with the joined arguments."""
     return [os.environ.get("SHELL") or SHELL, "-c", " ".join(arguments)] if in_shell else arguments
 
 
 class Child:
-    """Starts the program below a guard (``child_guard``), which ends it if this process dies. Raises ``OSError`` if it cannot be started.
+    """A child process that runs under a guard process (``child_guard``), which terminates it if this process dies.
 
-    The program has a process group of its own, unless this process is in the foreground of a terminal: another group could not read from
-    the terminal, and would not get Ctrl-C. ``stdin`` is as for ``subprocess.Popen``.
+    The constructor raises ``OSError`` if the child cannot be started. ``stdin`` is as for ``subprocess.Popen``.
 
-    An exception within ``with`` ends the program. Otherwise, what the program has left running goes on."""
+    The child gets its own process group, unless this process is in the foreground of a terminal: another group could not read from the
+    terminal, and would not get Ctrl-C.
+
+    An exception in the ``with`` block terminates the child and its descendants. After a normal exit from the block, its remaining
+    descendants keep running.
+    """
 
     def __init__(self, command: Sequence[str], variables: Mapping[str, str], *, stdin: int | None) -> None:
         self._group = os.getpgrp() if _is_in_foreground() else 0
@@ -61,13 +65,13 @@ class Child:
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is None:
-            with suppress(ConnectionError):  # the guard has ended
+            with suppress(ConnectionError):  # the guard has exited
                 self._socket.send(b".")
         self.end()
         self._close()
 
     def feed(self, data: bytes) -> None:
-        """Writes the whole standard input of a program that was started with a pipe. The program need not read it."""
+        """Writes the entire standard input of a child that was started with a pipe. The child need not read it."""
         assert self._guard.stdin is not None, "the program was started with a pipe"
         with self._guard.stdin as pipe, suppress(BrokenPipeError):
             left = memoryview(data)
@@ -75,7 +79,7 @@ class Child:
                 left = left[pipe.write(left) :]
 
     def wait(self) -> int:
-        """The exit code of the program, negative for a signal. May be called in several threads."""
+        """Waits for the child, and returns its exit code, which is negative for a signal. May be called from several threads."""
         with self._waiting:
             if self._code is None:
                 if not (line := self._lines.readline()):  # the guard was killed
@@ -84,13 +88,14 @@ class Child:
             return self._code
 
     def send(self, number: int) -> None:
-        """Sends a signal to the program, and to its process group if it has one."""
+        """Sends a signal to the child, and to its process group if it has one."""
         with suppress(ProcessLookupError, PermissionError):
             os.kill(self.pid if self._group else -self.pid, number)
 
     def end(self) -> bool:
-        """Ends the program and all that it started, and waits for that. Returns whether they have ended within GRACE_S, without SIGKILL."""
-        with suppress(OSError):  # the guard has ended
+        """Terminates the child and all its descendants, and waits for them. Returns whether they exited within ``GRACE_S``, without
+        SIGKILL."""
+        with suppress(OSError):  # the guard has exited
             self._socket.shutdown(socket.SHUT_WR)
         return self._guard.wait() == 0
 

@@ -1,15 +1,15 @@
-"""The process between a command and its program. It ends the program with everything that it started, also if the command is killed.
+"""The guard: a process between a rostra command and its child. It terminates the child and all descendants, even if the command is killed.
 
-``child`` runs this file in an interpreter of its own: ``child_guard.py SOCKET GROUP GRACE PROGRAM [ARGUMENT...]``. It imports little,
-because each start of a program waits for it. GROUP is the process group for the program; 0 is a new one.
+``child`` runs this file in a separate interpreter: ``child_guard.py SOCKET GROUP GRACE PROGRAM [ARGUMENT...]``. It imports little, because
+each start of a child waits for it. GROUP is the process group for the child, or 0 for a new one.
 
-The guard is a subreaper (prctl(2)): a process whose parent ends becomes its child. So even a daemon with a session of its own stays among
-its descendants. A process group would not do: processes can leave it, and on a terminal the program has none of its own. macOS has no
-subreapers: there, the guard finds the group and the current descendants, and misses a daemon whose parent has already exited.
+The guard is a subreaper (prctl(2)): it adopts any descendant whose parent exits. Even a daemon in its own session therefore remains a
+descendant. A process group would not be enough: processes can leave it, and on a terminal the child has no group of its own. macOS has no
+subreapers. There, the guard finds the group and the current descendants, and misses a daemon whose parent has already exited.
 
-On the socket, the guard sends one number a line: the process ID of the program (or the negative ``errno`` if it cannot be started), and
-later its exit code. If the command sends a byte, the guard exits and leaves alone what still runs. If the command closes the socket, or
-dies, all descendants get SIGTERM, and SIGKILL after GRACE seconds. The guard exits with 1 if that was needed.
+On the socket, the guard sends one number on each line: the process ID of the child (or the negative ``errno`` if it cannot be started), and
+later its exit code. If the command sends a byte, the guard exits and leaves the remaining processes running. If the command closes the
+socket or dies, all descendants get SIGTERM, and SIGKILL after GRACE seconds. The guard exits with 1 if SIGKILL was needed.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from contextlib import suppress
 
 POLL_S = 0.02
 KILL_LIMIT_S = 1.0
-"""Wait for killed processes. They end at once unless they belong to another user, or hang in the kernel."""
+"""How long to wait after SIGKILL. Processes exit immediately unless they belong to another user, or hang in the kernel."""
 FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
-"""To the command: a program that signals its parent means the command."""
+"""The signals that are forwarded to the rostra command, because a child that signals its parent means to reach the command."""
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
 IS_MACOS: bool = sys.platform == "darwin"
 
 
 class Guard:
-    """Starts the program. Raises ``OSError`` if it cannot be started."""
+    """Starts and supervises the child. Raises ``OSError`` if it cannot be started."""
 
     def __init__(self, channel: int, group: int, program: list[str]) -> None:
         self._channel = channel
@@ -47,14 +47,14 @@ class Guard:
         _prctl(PR_SET_CHILD_SUBREAPER, 1)
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)
         self._program = _start(program, group, mask)
-        for number in FORWARDED:  # only now, so that the program ignores what the command ignores
+        for number in FORWARDED:  # set after the fork, so that the child ignores the same signals as the command
             signal.signal(number, self._forward)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-        os.closerange(0, 2)  # the other end of a pipe must notice when the program closes it
+        os.closerange(0, 2)  # the other end of a pipe must notice when the child closes it
         _tell(channel, self._program)
 
     def run(self, grace_s: float) -> int:
-        """Returns the exit code of the guard."""
+        """Supervises the child until the command releases it or requests termination. Returns the exit code of the guard."""
         while self._channel not in select.select([self._channel, self._woken], [], [])[0]:
             os.read(self._woken, 4096)
             self._reap()
@@ -67,12 +67,12 @@ class Guard:
         is_killed = False
         while (self._reap() or (IS_MACOS and self._search())) and time.monotonic() < kill_at + KILL_LIMIT_S:
             if is_killed := time.monotonic() >= kill_at:
-                self._send(signal.SIGKILL)  # again and again: a process may fork between the search and the signal
+                self._send(signal.SIGKILL)  # repeatedly: a process may fork between the search and the signal
             time.sleep(POLL_S)
         return int(is_killed)
 
     def _reap(self) -> bool:
-        """Collects the children that have ended. Returns whether any are left."""
+        """Reaps the children that have exited. Returns whether any are left."""
         with suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] == self._program:
@@ -81,7 +81,7 @@ class Guard:
         return False
 
     def _send(self, number: int) -> None:
-        """Signals each descendant once. Parents come first, so that a script does not go on with its next line."""
+        """Signals each descendant once. Parents come first, so that a script does not continue with its next line."""
         found = (self._search() if IS_MACOS else _descendants()) or [(self._program, self._group or self._program)]
         others = [process for process, group in found if group != self._program]
         for target in (-self._program, *others):
@@ -103,7 +103,7 @@ class Guard:
 
 
 def _start(program: list[str], group: int, mask: set[int | signal.Signals]) -> int:
-    """The process ID of the program. The pipe is closed by a successful exec, and otherwise carries the ``errno``."""
+    """Starts the child, and returns its process ID. A successful exec closes the pipe; otherwise the pipe carries the ``errno``."""
     reader, writer = os.pipe()
     if not (process := os.fork()):
         try:
@@ -124,7 +124,7 @@ def _start(program: list[str], group: int, mask: set[int | signal.Signals]) -> i
 
 
 def _descendants() -> list[tuple[int, int]]:
-    """The ID and the process group of each, parents before their children (proc(5)). Empty without a /proc of this namespace."""
+    """Returns the ID and process group of each descendant, parents first (proc(5)). Empty if /proc is not of this PID namespace."""
     if os.path.realpath("/proc/self") != f"/proc/{os.getpid()}":
         return []
     children: dict[int, list[tuple[int, int]]] = {}

@@ -1,5 +1,8 @@
-"""``rostra up -servers N -clients M``: a cluster on this machine. Each node is an agent with its own address of 127.0.0.0/8. If the
-machine lacks these addresses, as macOS does, each node has its own ports on 127.0.0.1 instead."""
+"""``rostra up -servers N -clients M``: runs a cluster on this machine.
+
+Each node is an agent with its own address in 127.0.0.0/8. If the machine lacks these addresses, as macOS does, each node gets its own ports
+on 127.0.0.1 instead.
+"""
 
 from __future__ import annotations
 
@@ -34,9 +37,9 @@ MOST_CLIENTS: Final = 20
 POLL_S: Final = 0.25
 RESPONSE_S: Final = 2.0
 START_LIMIT_S: Final = 60.0
-"""How long ``-start`` waits for the HTTP port, and how long the first start may take before the nodes that lack are named."""
+"""How long ``-start`` waits for the HTTP port, and how long the first start may take before the missing nodes are reported."""
 LAST_LINES: Final = 10
-"""Of the log of a node that has failed."""
+"""The number of log lines that are shown when a node fails."""
 TAIL_BYTES: Final = 1 << 14
 OWN_KEYS: Final = {
     "node_name": "-node", "node_id": "-node-id", "server": "-server", "roles": "-roles", "bind_addr": "-bind",
@@ -44,7 +47,7 @@ OWN_KEYS: Final = {
     "retry_join": "-retry-join", "start_join": "-join", "init": "-init", "init_from": "-init-from", "invite": "-invite",
     "invite_file": "-invite-file",
 }  # fmt: skip
-"""The settings that say what a node is and how it joins, with their flags. The command decides them."""
+"""The settings that define a node and how it joins, with their flags. This command sets them, so the user must not."""
 CLIENT_PORTS: Final = ("http", "dns", "grpc", "serf_lan")
 SERVER_PORTS: Final = (*CLIENT_PORTS, "server", "serf_wan")
 WITH_UDP: Final = ("dns", "serf_lan", "serf_wan")
@@ -107,7 +110,8 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
 
 
 def on_one_address(nodes: Sequence[Node], ports: Mapping[str, int]) -> list[Node]:
-    """Moves all nodes to the address of the first. A step is skipped if it would reuse a port, as 8500 + 100 would."""
+    """Returns the nodes, all on the address of the first and with port offsets. Skips an offset that would reuse a port, as 8500 + 100
+    would."""
     enabled = [port for port in ports.values() if port > 0]
     taken: set[int] = set()
     offset = 0
@@ -149,7 +153,7 @@ def _check_ports(node: Node, ports: Mapping[str, int]) -> None:
 
 
 class _Cluster(ProcessGroup):
-    """Runs the nodes until a signal comes, or until one fails before the cluster is ready. A node that ends later stays down."""
+    """Runs the nodes until a signal arrives, or until one fails before the cluster is ready. A node that exits later is not restarted."""
 
     def __init__(self, flags: Mapping[Node, Sequence[str]], logs: Mapping[Node, int], ports: Mapping[str, int], directory: Path) -> None:
         """``logs`` has the descriptor of each node's log file."""
@@ -161,9 +165,9 @@ class _Cluster(ProcessGroup):
         self._directory = directory
         self._is_ready = False
         self._endings: dict[str, asyncio.Task[str]] = {}
-        """For each node, the task that waits for its latest process. The result says how that has ended."""
+        """For each node, the task that waits for its latest process. Its result describes how the process exited."""
         self._starting = asyncio.Lock()
-        """Held while a process is created, so that no node starts twice, and none after the stop has begun."""
+        """Held while a process is created, so that no node starts twice, and none after the stop has started."""
 
     async def run(self, listener: socket.socket) -> int:
         """Returns the exit code: 1 if a node failed at the start, or did not stop in time."""
@@ -177,7 +181,8 @@ class _Cluster(ProcessGroup):
         progress.cancel()
         control.close()
         async with self._starting:
-            await asyncio.gather(*(self._stop(name, signal.SIGUSR2) for name in self._running))  # no node leaves, so all can return
+            # stops without leaving the cluster, so that all nodes can rejoin
+            await asyncio.gather(*(self._stop(name, signal.SIGUSR2) for name in self._running))
         await asyncio.gather(*self._endings.values())
         return self._code
 
@@ -188,7 +193,7 @@ class _Cluster(ProcessGroup):
         self._endings[node.name] = asyncio.create_task(self._follow(node, process))
 
     async def _follow(self, node: Node, process: asyncio.subprocess.Process) -> str:
-        """Waits for the end of a process, and shows it."""
+        """Waits until a node's process exits. Prints and returns a description of how it exited."""
         code = await process.wait()
         if code > 0:
             self._show(node.name, await asyncio.to_thread(_last_lines, self._logs[node]))
@@ -203,7 +208,7 @@ class _Cluster(ProcessGroup):
         return ending
 
     async def _show_progress(self) -> None:
-        """Names each node when it knows the leader, and then says how to use the cluster."""
+        """Reports each node as soon as it knows the leader, and then prints how to use the cluster."""
         loop = asyncio.get_running_loop()
         waiting, remind_at = list(self._nodes.values()), loop.time() + START_LIMIT_S
         self._say("waiting for the servers to elect a leader")
@@ -228,7 +233,7 @@ class _Cluster(ProcessGroup):
         self._say("Ctrl-C stops all nodes")
 
     async def _leader_of(self, node: Node) -> str | None:
-        """The address of the leader that the node knows. Empty: it knows none. None: it does not answer."""
+        """Returns the leader's address according to the node: an empty string if it knows no leader, and None if it does not respond."""
         api = Api(Namespace(http_addr=node.endpoint(self._ports["http"])), environ={})
         try:
             response = await asyncio.to_thread(api.ask, "GET", "/v1/status/leader", "asking for the leader", timeout_s=RESPONSE_S)
@@ -251,7 +256,7 @@ class _Cluster(ProcessGroup):
         return await asyncio.shield(ending)
 
     async def _start_again(self, node: Node) -> str:
-        """Waits only for the node's HTTP port: there may be no leader until further servers are started."""
+        """Restarts a node. Waits only for its HTTP port, because there may be no leader until further servers are started."""
         async with self._starting:
             if self._stopping.is_set():
                 raise Unavailable("the cluster is stopping")
@@ -269,7 +274,8 @@ class _Cluster(ProcessGroup):
         return f"{node.name} has started"
 
     def _reload(self) -> None:
-        self._say("the nodes are reloading their configuration")  # a closed terminal also sends SIGHUP, and only a write notices that
+        # a closed terminal also sends SIGHUP, and only a write detects that it is gone
+        self._say("the nodes are reloading their configuration")
         super()._reload()
 
     def _command(self, verb: str, name: str) -> str:

@@ -1,7 +1,9 @@
-"""How ``rostra up -stop``, ``-kill`` and ``-start`` reach the ``rostra up`` that runs the cluster: one line of JSON in each direction.
+"""The control socket through which ``rostra up -stop``, ``-kill`` and ``-start`` reach the ``rostra up`` that runs the cluster.
 
-On Linux, the socket is an abstract one (unix(7)), so it leaves no file, and belongs to the same network namespace as the cluster's ports.
-It has no file permissions, so both ends check the user of the other. On macOS, it is a file in the temporary directory.
+The request and the response are one line of JSON each.
+
+On Linux, the socket is abstract (unix(7)), so it leaves no file, and belongs to the same network namespace as the cluster's ports. It has
+no file permissions, so each end checks the user of the other. On macOS, it is a file in the temporary directory.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ RESPONSE_S: Final = 120.0
 
 
 def command(port: int, verb: str, name: str) -> str:
-    """The command line for one node of the cluster with this HTTP port."""
+    """Returns the command line that applies ``verb`` to a node of the cluster with this HTTP port."""
     return f"rostra up -{verb} {name}" + ("" if port == USUAL_PORT else f" -http-port {port}")
 
 
@@ -57,7 +59,7 @@ async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[st
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            with suppress(OSError, ValueError, TypeError, RecursionError):  # no request, or the caller is gone
+            with suppress(OSError, ValueError, TypeError, RecursionError):  # an invalid request, or the client has disconnected
                 if not _is_own_user(writer.get_extra_info("socket")):
                     return
                 verb, name = map(str, json.loads(await reader.readline()))
@@ -74,7 +76,7 @@ async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[st
 
 
 def ask(port: int, verb: str, name: str) -> str:
-    """Sends a request, and returns the response when it is done. Raises ``RostraError`` otherwise."""
+    """Sends a request, and returns the response text once it has been carried out. Raises ``RostraError`` on failure."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(RESPONSE_S)
         try:

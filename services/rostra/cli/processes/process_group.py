@@ -1,7 +1,7 @@
-"""The processes that ``rostra up`` starts, and its terminal.
+"""The base class with which ``rostra up`` starts and stops its child processes, and prints their output.
 
-The processes have their own sessions, so that Ctrl-C reaches only this one, which stops them. If this one is killed, the kernel sends them
-SIGTERM (``rostra.agent.workers.end_with_parent``).
+The children have their own sessions, so that Ctrl-C reaches only the parent, which then stops them. If the parent is killed, the kernel
+sends them SIGTERM (``rostra.agent.workers.end_with_parent``).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from rostra.common.environment import child_environment
 from rostra.common.telemetry.log_queue import StreamSink, Writer, plain_notice
 
 STOP_LIMIT_S: Final = 20.0
-"""For one process. Then it is killed."""
+"""How long a process may take to stop before it is killed."""
 
 
 class _Terminal(StreamSink):
@@ -35,7 +35,7 @@ class _Terminal(StreamSink):
         try:
             super().write(level, lines)
         except OSError:
-            with suppress(RuntimeError):  # the event loop has ended
+            with suppress(RuntimeError):  # the event loop is closed
                 self._on_loss()
 
 
@@ -50,7 +50,7 @@ class ProcessGroup:
         self._code = exits.OK
 
     def _take_terminal(self) -> None:
-        """From now on, a signal or the loss of the terminal sets ``_stopping``."""
+        """Sets up the output and the signal handlers. From now on, a stop signal or the loss of the terminal sets ``_stopping``."""
         loop = asyncio.get_running_loop()
         self._output = Writer("stdout", _Terminal(lambda: loop.call_soon_threadsafe(self._stopping.set)), plain_notice)
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR2):
@@ -104,7 +104,10 @@ class ProcessGroup:
 
 
 def send(process: asyncio.subprocess.Process, number: signal.Signals) -> None:
-    """Not ``send_signal``, which may collect an ended process before asyncio does, so that its exit code is lost."""
+    """Sends a signal to a process.
+
+    Avoids ``send_signal``, which may reap an exited process before asyncio does, so that its exit code is lost.
+    """
     if process.returncode is None:
         with suppress(ProcessLookupError):
             os.kill(process.pid, number)
