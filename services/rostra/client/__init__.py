@@ -1,4 +1,4 @@
-"""A typed client for Python programs, over HTTP, for agents of rostra and Consul. It needs only the standard library::
+"""A typed client for Python applications, over HTTP, for agents of rostra and Consul. It needs only the standard library::
 
     from rostra.client import Client, Service
 
@@ -9,26 +9,26 @@
 
 docs/guides/use/python.md has more.
 
-``client``      ``Client``, which has the others as its parts
+``client``      ``Client``, the entry point; the modules below are its components
 ``agent``       services and checks of the agent's node
 ``catalog``     nodes and names of services
 ``health``      instances of services; ``choosing`` chooses one
-``httpx``       transports that call a service by its name, and need httpx; ``calling`` decides what they repeat
+``httpx``       transports that call a service by its name, and need httpx; ``calling`` is their retry policy
 ``httpx2``      the same for httpx2
 ``keys``        keys and values; ``history`` reads and restores old ones, with ``transactions``; ``key_settings`` follows settings
 ``locks``       locks and elections, with ``sessions``
-``stream``      registers a program without an agent, over gRPC; ``stream_calls`` has its calls, and needs grpcio;
+``stream``      registers an application without an agent, over gRPC; ``stream_calls`` has its calls, and needs grpcio;
                 ``program`` has its values
-``values``      what all of them take and give; ``arguments`` converts or refuses what callers pass
-``errors``      what can go wrong
-``sync``        all of it without async, run by ``portal`` in one of the ``threads``
+``values``      the dataclasses for arguments and results; ``arguments`` validates and converts arguments
+``errors``      the exceptions
+``sync``        the synchronous client, run by ``portal`` in one of the ``threads``
 ``serving``     registers servers in two lines
 
-``following``   copies that a watch keeps up to date, for ``choose`` and ``keys.settings``
+``following``   cached values that a watch keeps up to date, for ``choose`` and ``keys.settings``
 ``watching``    blocking queries
-``http``        requests, and which of them are tried again
-``pool``        connections that are kept; ``connection`` is one of them; ``forks`` leaves them to the parent process
-``settings``    address, token and TLS, also of the commands
+``http``        requests, timeouts and retries
+``pool``        the connection pool; ``connection`` is one connection; ``forks`` protects them from forked children
+``settings``    address, token and TLS, shared with the CLI
 """
 
 from importlib import import_module

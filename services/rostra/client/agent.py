@@ -12,7 +12,7 @@ from rostra.client.http import Http, path_of
 from rostra.client.values import CheckResult, Service, Status
 
 NEEDS_ADDRESS: Final = "agentless.client_address"
-"""A gateway replica names this setting when it rejects a service without an address."""
+"""The setting that a gateway replica (a gateway without an agent of its own) names when it rejects a service without an address."""
 
 
 class Agent:
@@ -56,12 +56,12 @@ class Agent:
 
     @checked
     async def services(self, *, timeout: float | None = None) -> dict[str, Service]:
-        """The instances of this node by ID, without their checks."""
+        """Returns the instances of this node by ID, without their checks."""
         response = await self._http.ask("GET", path_of("agent", "services"), timeout=timeout)
         return {service.id: service for service in response.each(Service.from_json)}
 
     @checked
     async def checks(self, *, timeout: float | None = None) -> dict[str, CheckResult]:
-        """The checks of this node by ID."""
+        """Returns the checks of this node by ID."""
         response = await self._http.ask("GET", path_of("agent", "checks"), timeout=timeout)
         return {check.id: check for check in response.each(CheckResult.from_json)}

@@ -1,7 +1,7 @@
-"""Checks the arguments of all public functions and values against their annotations.
+"""Validates and converts the arguments of the client's public functions and dataclasses, according to their type annotations.
 
-What has one plain meaning is converted: ``"10s"`` for seconds, text for bytes, one tag for several, None for the default. Anything else
-raises ``BadSetting``, which names the argument. A message never shows a value that could be a secret.
+A value with one obvious meaning is converted: ``"10s"`` to seconds, text to bytes, a single tag to a tuple, None to the default. Anything
+else raises ``BadSetting``, which names the argument. A message never shows a value that could be a secret.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from rostra.client.errors import BadSetting
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 Convert: TypeAlias = Callable[[str, Any], Any]
-"""Takes the name of an argument and its value."""
+"""A converter: takes an argument's name and value, and returns the converted value or raises ``BadSetting``."""
 Moment: TypeAlias = int | datetime
-"""An index of the log, or a time. A time without a zone is local."""
+"""A point in the key history: a log index or a time. A time without a zone is local time."""
 
 UNITS_S: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 PART: Final = r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h)"
-"""Of a duration such as ``1m30s``."""
+"""The pattern for one number and unit in a duration such as ``1m30s``."""
 
 
 def checked(function: Function) -> Function:
-    """Converts or refuses the arguments of each call."""
+    """Decorates a function so that the arguments of each call are validated and converted."""
     names = [name for name, each in inspect.signature(function).parameters.items() if each.kind is each.POSITIONAL_OR_KEYWORD]
 
     def call(*args: Any, **options: Any) -> Any:
@@ -48,13 +48,13 @@ def checked(function: Function) -> Function:
 
 
 def check_fields(value: Any) -> None:
-    """Converts or refuses the fields of a frozen dataclass."""
+    """Validates the fields of a frozen dataclass, and converts them in place."""
     for name, convert in _converters(value.__class__).items():
         object.__setattr__(value, name, convert(name, getattr(value, name)))
 
 
 def seconds(name: str, value: Any) -> float:
-    """Takes a number, a ``timedelta``, or text such as ``"10"`` and ``"1m30s"``."""
+    """Converts a number, a ``timedelta``, or text such as ``"10"`` and ``"1m30s"`` to seconds."""
     if hasattr(value, "total_seconds"):
         return float(value.total_seconds())
     if isinstance(value, str) and re.fullmatch(f"(?:{PART})+", value):
@@ -127,7 +127,8 @@ def _json(name: str, value: Any) -> Any:
 
 
 def _several(each: Convert, name: str, value: Any) -> Any:
-    """A list stays a list, so that it compares as its caller expects."""
+    """Converts a single item or an iterable to a tuple. A list that needs no conversion stays a list, so that it compares as the caller
+    expects."""
     if isinstance(value, str | bytes) or not isinstance(value, Iterable):
         return () if value == "" else (each(name, value),)
     given = tuple(value)
@@ -154,16 +155,19 @@ PLAIN: Final[Mapping[str, Convert]] = {
     "float": seconds, "int": _whole_number, "bool": _truth, "str": _text, "bytes | str": _data, "Status": _status,
     "Mapping[str, str]": partial(_mapping, _text), "Mapping[str, Any]": partial(_mapping, _json), "Moment": _moment,
 }  # fmt: skip
-"""By annotation. Others are ``Sequence[…]``, or name classes of the function's module."""
+"""The converters for simple types, by the text of the annotation. Any other annotation is ``Sequence[…]``, or names classes in the
+function's module."""
 
 
 @cache
 def _converters(owner: Callable[..., Any]) -> Mapping[str, Convert]:
+    """Returns the converter for each parameter of a function or dataclass."""
     module = sys.modules[owner.__module__]
     return {name: _converter(parameter, module) for name, parameter in inspect.signature(owner).parameters.items()}
 
 
 def _converter(parameter: inspect.Parameter, module: Any) -> Convert:
+    """Returns the converter for one parameter. It replaces None with the parameter's default, if there is one."""
     annotation, default = parameter.annotation, parameter.default
     if annotation is parameter.empty or annotation == "Any":
         return _as_it_is

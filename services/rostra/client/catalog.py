@@ -1,4 +1,4 @@
-"""Nodes and the names of services in the whole cluster."""
+"""Lists the nodes and the service names of the whole cluster."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ class Catalog:
 
     @checked
     async def services(self, *, timeout: float | None = None) -> dict[str, tuple[str, ...]]:
-        """The names of all services, each with the tags of its instances."""
+        """Returns the names of all services, each with the tags of its instances."""
         response = await self._http.ask("GET", path_of("catalog", "services"), timeout=timeout)
         return response.parsed(lambda services: {name: tuple(tags) for name, tags in services.items()})
 
     @checked
     async def nodes(self, *, timeout: float | None = None) -> tuple[Node, ...]:
-        """All nodes, by name."""
+        """Returns all nodes, sorted by name."""
         response = await self._http.ask("GET", path_of("catalog", "nodes"), timeout=timeout)
         return response.each(Node.from_json)

@@ -1,4 +1,7 @@
-"""The choice of an instance, for ``client.health.choose`` and the transports of httpx."""
+"""Client-side load balancing: chooses a healthy instance of a service, for ``client.health.choose`` and the httpx transports.
+
+The instances of each service are cached, and a watch keeps the cache up to date (see ``following``).
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from rostra.client.values import CRITICAL, Instance, Known
 from rostra.client.watching import Watcher
 
 Place: TypeAlias = tuple[str, int]
-"""The address and the port of an instance. The workers of a server share them."""
+"""The address and the port of an instance. The worker processes of one server share them."""
 
 
 def watch_service(http: Http, service: str, tag: str) -> Watcher:
@@ -33,16 +36,18 @@ def place_of(instance: Instance) -> Place:
 
 
 class Chooser:
-    """Chooses by weight, and avoids the instances that callers have complained of. Methods without ``async`` may be called from any
-    thread."""
+    """Chooses an instance at random by weight, and avoids those that callers have reported as failed. The synchronous methods may be called
+    from any thread."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
         self._lists = Copies[tuple[str, str], _List](lambda name: Copy(f"instances of {name[0]}", watch_service(http, *name), _List.of))
         self._avoided: dict[tuple[str, str], float] = {}
+        """The monotonic time until which each instance is avoided, by its identity."""
 
     def at_once(self, service: str, tag: str, tried: Collection[Place] = ()) -> Instance | None:
-        """An instance, if there is a list that has one. It is at one of the ``tried`` places only if all are."""
+        """Returns an instance from the cached list without waiting, or None if the list is missing or empty. An endpoint in ``tried`` is
+        chosen only if all have been tried."""
         found = self._lists.at_once((service, tag))
         return self._one_of(found, tried) if found else None
 
@@ -58,7 +63,7 @@ class Chooser:
         return Known(found.instances, is_old)
 
     def instances(self, service: str, tag: str) -> Sequence[Instance]:
-        """Those that ``at_once`` chooses from."""
+        """Returns the cached instances that ``at_once`` chooses from."""
         found = self._lists.at_once((service, tag))
         return found.instances if found else ()
 
@@ -85,7 +90,7 @@ class Chooser:
 
 @dataclass(frozen=True, slots=True)
 class _List:
-    """The healthy instances of a service. ``is_filtered``: the agent left out what the token may not read."""
+    """The healthy instances of a service. ``is_filtered`` is true if the agent omitted instances that the token may not read."""
 
     instances: tuple[Instance, ...]
     summed_weights: Sequence[int]
@@ -101,6 +106,6 @@ class _List:
 
 
 def _summed_weights(instances: Sequence[Instance]) -> Sequence[int]:
-    """If all weigh nothing, each weighs the same."""
+    """Returns the running totals of the weights. If all weights are 0, each instance gets the same weight."""
     sums = list(accumulate(instance.weight for instance in instances))
     return sums if sums and sums[-1] else range(1, len(sums) + 1)

@@ -1,6 +1,7 @@
-"""``Client``: the way into everything here.
+"""``Client``, the entry point of the asynchronous client.
 
-Its parts are imported with the first ``Client()``, not with this module: asyncio alone takes longer to import than a command may.
+Its components are imported by the first ``Client()``, not with this module: importing asyncio alone takes longer than a CLI command may
+take.
 """
 
 from __future__ import annotations

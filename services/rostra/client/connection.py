@@ -1,4 +1,5 @@
-"""One connection to an agent: as much of HTTP/1.1 (RFC 9112) as a client needs that sends whole requests and reads whole responses."""
+"""One HTTP connection to an agent. Implements only the part of HTTP/1.1 (RFC 9112) that is needed to send whole requests and read whole
+responses."""
 
 from __future__ import annotations
 
@@ -17,15 +18,15 @@ from rostra.connecting.streams import open_streams, write_if_open
 
 HEAD_SIZE_MAX: Final = 65536
 LARGE: Final = 512 * 1024
-"""Agents refuse larger bodies by default. They are asked first (RFC 9110, section 10.1.1): one that refuses closes the connection, and its
-reason would be lost if the body were still being sent."""
+"""Agents refuse larger bodies by default, so these are announced with ``Expect: 100-continue`` (RFC 9110, section 10.1.1). An agent that
+refuses closes the connection, and its error message would be lost if the body were still being sent."""
 
 Value = TypeVar("Value")
 
 
 @dataclass(frozen=True, slots=True)
 class RawResponse:
-    """The names of the headers are in lower case."""
+    """An HTTP response. The header names are in lower case."""
 
     status: int
     headers: Mapping[str, str]
@@ -33,7 +34,7 @@ class RawResponse:
 
     @property
     def index(self) -> int:
-        """Of a read: what a blocking query goes on from."""
+        """The ``X-Consul-Index`` of a read, from which the next blocking query continues, or 0 if it is missing."""
         text = self.headers.get("x-consul-index", "")
         return int(text) if text.isdecimal() else 0
 
@@ -46,22 +47,23 @@ class RawResponse:
         return self.parsed(lambda document: document)
 
     def parsed(self, parse: Callable[[Any], Value]) -> Value:
-        """What ``parse`` makes of the JSON. Raises ``BadAnswer`` if it is not as expected."""
+        """Decodes the JSON body and returns ``parse(document)``. Raises ``BadAnswer`` if the body does not have the expected form."""
         try:
             return parse(json.loads(self.body))
         except (LookupError, TypeError, ValueError, AttributeError):
             raise BadAnswer(f"the answer is not one of Consul's HTTP API: {self.body[:80]!r}") from None
 
     def each(self, parse: Callable[[Mapping[str, Any]], Value]) -> tuple[Value, ...]:
-        """The values in a list of JSON objects, or in an object of them. ``null`` and no body are an empty list."""
+        """Applies ``parse`` to each element of a JSON array, or to each value of a JSON object. ``null`` and an empty body count as an
+        empty array."""
         if not self.body:
             return ()
         return self.parsed(lambda records: tuple(map(parse, (records.values() if isinstance(records, dict) else records) or ())))
 
 
 class Connection:
-    """For one request after the other. Whoever is cancelled in the middle of one closes it. Raises ``OSError`` and ``EOFError`` if the
-    other side is gone, and ``BadAnswer`` for what is not HTTP."""
+    """A connection that handles one request at a time. A caller that is cancelled during a request must close it. Its methods raise
+    ``OSError`` or ``EOFError`` if the peer is gone, and ``BadAnswer`` if the response is not HTTP."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -87,7 +89,7 @@ class Connection:
         return self._is_kept and not self._reader.at_eof() and not self._writer.is_closing()
 
     def close(self) -> None:
-        """At once: no response is awaited, nor the end of TLS."""
+        """Closes the connection immediately, without waiting for a response or for the TLS shutdown."""
         self._is_kept = False
         _ALL.pop(id(self), None)
         self._writer.transport.abort()
@@ -111,7 +113,7 @@ class Connection:
         if status == 100 and is_asked_first:
             write_if_open(self._writer, body)
             await self._writer.drain()
-        while status < 200:  # an interim answer (RFC 9110, section 15.2)
+        while status < 200:  # an interim response (RFC 9110, section 15.2)
             status, found = await self._head()
         self._is_kept = found.get("connection", "").lower() != "close"
         return RawResponse(status, found, await self._body(status, found, answer_size_max))
@@ -158,7 +160,7 @@ class Connection:
 
 
 def close_all(loop: asyncio.AbstractEventLoop) -> None:
-    """Closes the connections of an event loop that is about to end."""
+    """Closes the connections of an event loop that is about to stop."""
     for reference in _ALL.valuerefs():  # an atomic copy: other threads may open connections
         if (connection := reference()) is not None and connection.loop is loop:
             connection.close()

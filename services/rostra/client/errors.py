@@ -1,16 +1,16 @@
-"""What can go wrong, as a program can act on it::
+"""The client's exceptions, grouped by how an application can react::
 
 ClientError
-    NotReachable            no agent answered in time: try again later
-        OutcomeUnknown      ... and the write may have been done, or not
-    Refused                 the agent answered with an error: ``status`` and its text
-        Forbidden           the token lacks a right
-        NotFound            there is no such thing
-        Conflict            the history of keys does not reach back so far, or a rollback cannot go on
+    NotReachable            no agent responded in time: try again later
+        OutcomeUnknown      ... and the write may or may not have been applied
+    Refused                 the agent returned an error: ``status`` and its text
+        Forbidden           the token lacks a permission
+        NotFound            the object does not exist
+        Conflict            the key history does not reach back that far, or a rollback cannot continue
     BadAnswer               the response is not one of Consul's API, or too large
-    BadSetting              an address, a file or an argument makes no sense (also a ``ValueError``)
-    LockTaken               somebody else held the lock for as long as the caller wanted to wait
-    LockLost                the lock or the leadership was lost before it was given back
+    BadSetting              an address, a file or an argument is invalid (also a ``ValueError``)
+    LockTaken               another session held the lock for as long as the caller wanted to wait
+    LockLost                the lock or the leadership was lost before it was released
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Copies of what the agent knows, behind ``health.choose`` and ``keys.settings``. One watch keeps each up to date for all callers."""
+"""Caches values that were read from the agent, for ``health.choose`` and ``keys.settings``.
+
+Each ``Copy`` runs one watch (a loop of blocking queries) that keeps its value up to date for all callers. While the agent or its servers
+are unreachable, callers get the last known value.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +19,14 @@ from rostra.client.errors import ClientError, Forbidden, NotReachable
 from rostra.client.watching import Watcher
 
 COPIES_MAX: Final = 40
-"""Of one kind. Each needs a connection, of the 200 that Consul accepts from one address by default. Beyond it, the copy that was not used
-for the longest time is given up."""
+"""The maximum number of entries in one cache; beyond it, the least recently used entry is evicted. Each entry needs one of the 200
+connections that Consul accepts from one address by default."""
 RETRY_S: Final = 5.0
-"""After the agent has refused, as without a right."""
+"""The pause after the agent has refused a query, for example because the token lacks a permission."""
 PATIENCE_S: Final = 1.0
-"""How long the first read may wait for the servers, before the agent is asked for what it knows by itself."""
+"""How long the first read waits for the servers before it falls back to a stale read."""
 WAIT_S: Final = 10.0
-"""Of each blocking query. An agent that loses its servers says so only when the query ends."""
+"""The wait time of each blocking query. An agent that loses its servers reports this only when the query returns."""
 
 Name = TypeVar("Name", bound=Hashable)
 Value = TypeVar("Value")
@@ -31,14 +35,14 @@ log = logging.getLogger("rostra.client")
 
 
 class Copies(Generic[Name, Value]):
-    """``begin`` makes the copy for a name."""
+    """An LRU cache of watched values. ``begin`` creates the entry for a name when it is first requested."""
 
     def __init__(self, begin: Callable[[Name], Copy[Value]]) -> None:
         self._begin = begin
         self._copies: dict[Name, Copy[Value]] = {}
 
     def at_once(self, name: Name) -> Value | None:
-        """The value, if there is one. May be called from any thread."""
+        """Returns the cached value without waiting, or None if there is none. May be called from any thread."""
         found = self._copies.get(name)
         if found is None or not found.is_followed or not found.is_answered:
             return None
@@ -46,7 +50,8 @@ class Copies(Generic[Name, Value]):
         return found.value
 
     async def get(self, name: Name, timeout: float | None, *, strict: bool = False) -> tuple[Value, bool]:
-        """The value, once there is one, and whether it is old. ``strict`` raises ``Forbidden`` also if there is an old value."""
+        """Waits for the value, and returns it together with whether it is stale. With ``strict``, raises ``Forbidden`` even if a stale
+        value is available."""
         found = self._copies.get(name)
         if found is None or not found.is_followed:
             last_known = found.value if found else None
@@ -74,14 +79,17 @@ class Copies(Generic[Name, Value]):
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _evict(self) -> None:
-        """Stops the least recently used copy that no caller waits for."""
+        """Stops the least recently used entry that no caller waits for."""
         if idle := [name for name, found in self._copies.items() if not found.callers]:
             self._copies.pop(min(idle, key=lambda name: self._copies[name].used_at)).stop()
 
 
 class Copy(Generic[Value]):
-    """What ``parse`` makes of the last response. An empty value must be false. ``title`` is for messages. ``complete`` gets the last value
-    and the new one, and returns the one to keep."""
+    """A value that a background watch keeps up to date: the result of ``parse`` for the latest response.
+
+    An empty value must be falsy. ``title`` names the value in messages. The optional ``complete`` receives the previous value and the new
+    one, and returns the value to store.
+    """
 
     def __init__(
         self,
@@ -92,7 +100,7 @@ class Copy(Generic[Value]):
     ) -> None:
         self.watcher = watcher
         self.value: Value | None = None
-        """Replaced as a whole, because other threads read it."""
+        """The latest value. It is replaced and never mutated, because other threads read it."""
         self.used_at = time.monotonic()
         self.callers = 0
         """The number of callers that wait for the value."""
@@ -102,21 +110,22 @@ class Copy(Generic[Value]):
         self._process = os.getpid()
         self._is_answered = asyncio.Event()
         self.refusal: ClientError | None = None
-        """Why there is no value, or it is not kept up to date."""
+        """The error of the last query, which explains why the value is missing or stale."""
         self.task = asyncio.create_task(self._follow(), name=title)
 
     @property
     def is_followed(self) -> bool:
-        """False if its event loop does not run, and in a forked child."""
+        """Whether the watch is running. False if its event loop has stopped, and in a forked child."""
         return not self.task.done() and self._process == os.getpid() and self.task.get_loop().is_running()
 
     @property
     def is_answered(self) -> bool:
-        """False during the first read. Until then, ``value`` is only a fallback from the parent process or an earlier event loop."""
+        """Whether the first read has finished. Until then, ``value`` is only a fallback from the parent process or an earlier event
+        loop."""
         return self._is_answered.is_set()
 
     async def ready(self, timeout: float | None) -> Value:
-        """Returns the value, at once unless the first read is in progress. Raises why there is none."""
+        """Returns the value, waiting only if the first read is in progress. If there is no value, raises the error that caused this."""
         if not self._is_answered.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout):
@@ -150,7 +159,8 @@ class Copy(Generic[Value]):
                 await asyncio.sleep(pause)
 
     async def _take_old(self) -> None:
-        """Begins with a stale read if the servers do not answer. An empty one does not count: the agent may not have heard of the rest."""
+        """Gets the first value with a stale read if the servers do not respond. An empty result is ignored, because the agent may simply
+        not have the data."""
         while True:
             await asyncio.sleep(PATIENCE_S)
             with suppress(ClientError):

@@ -3,7 +3,7 @@
 Both processes share each socket, and the event loop's epoll set. A child that closes a connection, or only collects it as garbage, would
 remove it from the parent's event loop, and end its TLS session.
 
-uWSGI forks without running Python's fork hooks. So code calls ``detect`` before it uses a connection or an event loop.
+uWSGI forks without running Python's fork hooks. Therefore the client calls ``detect`` before it uses a connection or an event loop.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class ThreadLock:
 
 
 def in_child(callback: Callable[[], None]) -> None:
-    """Calls ``callback`` in each forked child, at its first ``detect``."""
+    """Registers ``callback`` to be called in each forked child, at its first ``detect``."""
     _callbacks.append(callback)
 
 

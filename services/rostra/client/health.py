@@ -23,21 +23,21 @@ class Health:
     async def instances(
         self, service: str, *, tag: str = "", only_healthy: bool = True, stale: bool = False, timeout: float | None = None
     ) -> tuple[Instance, ...]:
-        """The current instances, empty if there are none. A ``stale`` read needs no leader, and may be outdated."""
+        """Returns the current instances, or an empty tuple if there are none. A ``stale`` read needs no leader, and may be outdated."""
         query = ({"tag": tag} if tag else {}) | ({"stale": ""} if stale else {})
         response = await self._http.ask("GET", path_of("health", "service", service), query, timeout=timeout)
         return instances_in(response, only_healthy=only_healthy)
 
     @checked
     async def choose(self, service: str, *, tag: str = "", timeout: float | None = None) -> Instance:
-        """One healthy instance, at random by weight. Only the first call for a service queries the agent: a watch, which all callers share,
-        keeps the list up to date. While the agent or its servers are unreachable, the last known list is used (see ``known``). Raises
-        ``NotFound`` if there is no healthy instance."""
+        """Returns one healthy instance, chosen at random by weight. Only the first call for a service queries the agent: a watch, which all
+        callers share, keeps the list up to date. While the agent or its servers are unreachable, the last known list is used (see
+        ``known``). Raises ``NotFound`` if there is no healthy instance."""
         return await self._chooser.choose(service, tag, timeout)
 
     @checked
     async def known(self, service: str, *, tag: str = "", timeout: float | None = None) -> Known:
-        """The list that ``choose`` uses, and whether it is stale because the agent or its servers are unreachable."""
+        """Returns the list that ``choose`` uses, and whether it is stale because the agent or its servers are unreachable."""
         return await self._chooser.known(service, tag, timeout)
 
     @checked
@@ -61,6 +61,6 @@ class Health:
 
     @checked
     async def checks(self, service: str, *, timeout: float | None = None) -> tuple[CheckResult, ...]:
-        """The checks of all instances of the service, without those of their nodes."""
+        """Returns the checks of all instances of the service, without those of their nodes."""
         response = await self._http.ask("GET", path_of("health", "checks", service), timeout=timeout)
         return response.each(CheckResult.from_json)

@@ -1,6 +1,7 @@
-"""The history of keys and its rollback, for the client and the commands (docs/reference/key-history.md).
+"""Reads, compares and rolls back earlier versions of keys, for the Python client and the CLI (docs/reference/key-history.md).
 
-Nothing is sent here. A ``Dialogue`` yields requests and gets their responses, so that a caller with or without an event loop can run it.
+This module does no I/O. Each operation is a generator (``Dialogue``) that yields HTTP requests and is sent their responses, so that both
+synchronous and asynchronous callers can run it. A ``Moment`` is a log index or a time.
 """
 
 from __future__ import annotations
@@ -19,20 +20,21 @@ from rostra.client.values import Difference, Entry, Rollback
 OPERATIONS_MAX: Final = 128
 FILTERED: Final = "x-consul-results-filtered-by-acls"
 NOT_UTF8: Final = "\ufffd"
-"""JSON has this for each such byte of a name. To write that name would create another key."""
+"""The character that replaces each byte of a key name that is not valid UTF-8, in JSON responses. Writing to that name would create a
+different key."""
 STALE: Final = "index is stale"
 CLOCK_SKEW: Final = timedelta(minutes=1)
-"""A time may be so far ahead of this machine's clock, and not count as the future."""
+"""How far a time may be ahead of this machine's clock without counting as the future."""
 ACCEPTED: Final = (200, 404, 409, 501)
-"""The statuses that a dialogue must get. For any other, its caller raises an error."""
+"""The HTTP statuses that the caller must pass on to a ``Dialogue``. For any other status, the caller raises an error."""
 
 Result = TypeVar("Result")
 Dialogue: TypeAlias = Generator[tuple[str, str, Mapping[str, str], bytes], Any, Result]
-"""Yields method, path, query and body. Gets a response with ``status``, ``headers`` and ``body``."""
+"""A generator that yields a request's method, path, query and body, and is sent a response with ``status``, ``headers`` and ``body``."""
 
 
 def ask(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
-    """The response of a route for history."""
+    """Sends a request to a history endpoint and returns the response. Raises an error unless the status is 200."""
     response = yield method, path, query, b""
     if response.status == 409:
         raise Conflict(response.body.decode(errors="replace").strip(), response.status)
@@ -42,7 +44,7 @@ def ask(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
 
 
 def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
-    """All pages as one answer of the API, and the headers of the last."""
+    """Fetches all pages of a key's history. Returns them merged into one API response, and the headers of the last page."""
     path, asked = f"/v1/kv-history/{quote(key)}", {**query, **({"recurse": ""} if recurse else {})}
     pages: list[dict[str, Any]] = []
     while not pages or pages[-1]["Next"]:
@@ -55,19 +57,22 @@ def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tupl
 
 
 def entries(key: str, recurse: bool, at: Moment | None) -> Dialogue[tuple[list[Entry], Mapping[str, str]]]:
-    """The keys at that moment, or now, and the headers of the response."""
+    """Returns the keys as they were at the moment ``at``, or the current keys if it is None, and the response headers."""
     if at is not None:
         past, headers = yield from _past(key, recurse, at)
         return _entries(past), headers
     response = yield "GET", f"/v1/kv/{quote(key)}", {"recurse": ""} if recurse else {}, b""
     found = map(Entry.from_json, [] if response.status == 404 else json.loads(response.body))
-    # If a//b has no keys, the agent answers with those of a/b. A rollback would delete them.
+    # If a//b has no keys, the agent returns those of a/b. A rollback would delete them.
     return [entry for entry in found if entry.key.startswith(key)], response.headers
 
 
 def _past(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
-    """The versions that the keys had at the moment. The index or time of a version means that version, also if the leader's clock was set
-    back later. Of a single key, it may be older than the complete history."""
+    """Returns the versions that the keys had at ``moment``, and the response headers.
+
+    The exact index or time of a version selects that version, even if the leader's clock was set back later. For a single key, that version
+    may be older than the point from which the history is complete.
+    """
     named = yield from _named(key, recurse, moment)
     if not named:
         return (yield from versions(key, recurse, _at(moment)))
@@ -82,9 +87,9 @@ def _past(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict[str, A
 
 
 def _named(key: str, recurse: bool, moment: Moment) -> Dialogue[list[dict[str, Any]]]:
-    """The versions with exactly this index or time, without values. Raises ``Conflict`` if the moment has two meanings."""
+    """Returns the versions with exactly this index or time, without their values. Raises ``Conflict`` if the moment is ambiguous."""
     if recurse and isinstance(moment, int):
-        return []  # for a prefix, an index is always one of this cluster's log
+        return []  # for a prefix, an index always refers to this cluster's log, never to a restored backup
     known, headers = yield from versions(key, recurse, {"no-values": ""})
     if isinstance(moment, int):
         named = [each for each in known["Versions"] if each["Index"] == moment]
@@ -100,7 +105,8 @@ def _named(key: str, recurse: bool, moment: Moment) -> Dialogue[list[dict[str, A
 
 
 def _at(moment: Moment) -> dict[str, str]:
-    """The log has nanoseconds. With the last one of the microsecond, the time of a version finds that version."""
+    """Returns the ``at`` query parameter. The log has nanoseconds, so a time is extended to the last nanosecond of its microsecond; the
+    time of a version then finds that version."""
     return {"at": str(moment) if isinstance(moment, int) else f"{moment.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}999Z"}
 
 
@@ -109,7 +115,8 @@ def _entries(history: Mapping[str, Any]) -> list[Entry]:
 
 
 def diff(key: str, recurse: bool, since: Moment | None, until: Moment | None) -> Dialogue[tuple[Difference, ...]]:
-    """Without ``since``, the change with the index or time ``until``, or the last one."""
+    """Returns the differences between two moments. Without ``since``, returns those of the single change at ``until``, or of the last
+    change if ``until`` is None too."""
     if since is None:
         indexes = yield from _indexes_of_change(key, recurse, until)
         old, _ = yield from versions(key, recurse, _at(max(min(indexes) - 1, 0)))
@@ -121,7 +128,8 @@ def diff(key: str, recurse: bool, since: Moment | None, until: Moment | None) ->
 
 
 def _indexes_of_change(key: str, recurse: bool, moment: Moment | None) -> Dialogue[list[int]]:
-    """The index of the change at the moment, or of the last change. Changes of several keys can have the same time."""
+    """Returns the indexes of the changes at ``moment``, or that of the last change if it is None. Changes to several keys can have the same
+    time."""
     if moment is None:
         known, _ = yield from versions(key, recurse, {"no-values": ""})
         last = max((each["Index"] for each in known["Versions"] if each["Time"] and not each["Restored"]), default=None)
@@ -149,7 +157,8 @@ def _content(entry: Entry | None) -> tuple[bytes, int] | None:
 
 
 def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[Batch], list[str]]]:
-    """What a rollback would do, its transactions, and why it may be partial. Raises ``Conflict`` if one of the keys is locked."""
+    """Plans a rollback. Returns what it would change, its transactions, and the reasons why it may be partial. Raises ``Conflict`` if one
+    of the keys is locked."""
     present, _ = yield from entries(key, recurse, None)
     history, headers = yield from _past(key, recurse, to)
     past = _entries(history)
@@ -160,12 +169,13 @@ def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[B
         risks.append("keys that the token may not read stay as they are")
     if any(NOT_UTF8 in entry.key for entry in present + past):
         risks.append("keys whose names are not UTF-8 stay as they are")
-    is_final = history["Keep"] == 1 and any(each.after for each in differences)  # a deletion displaces no version
+    is_final = history["Keep"] == 1 and any(each.after for each in differences)  # a deletion evicts no version from the history
     return Rollback(differences, None if is_final else int(headers["x-consul-index"])), steps, risks
 
 
 def future_warning(moment: Moment) -> str:
-    """The warning for a rollback that found nothing to do because its time is in the future. Empty for any other moment."""
+    """Returns the warning for a rollback that found nothing to do because its time is in the future, or an empty string for any other
+    moment."""
     if isinstance(moment, int) or moment.astimezone(UTC) <= datetime.now(UTC) + CLOCK_SKEW:
         return ""
     return f"{moment.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ} is in the future: check the date and the time zone"
@@ -181,7 +191,7 @@ def _write(change: Difference) -> Write:
 
 
 def apply(steps: Sequence[Batch], number: int) -> Dialogue[None]:
-    """Writes all keys of the step with this number, or none and raises ``Conflict``."""
+    """Runs the transaction ``steps[number]`` of a rollback. It writes all of its keys, or writes none and raises ``Conflict``."""
     writes, body = steps[number]
     if len(body) > BODY_SIZE_MAX:
         (write,) = writes

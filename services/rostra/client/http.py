@@ -1,7 +1,7 @@
-"""Requests to the agent, with time limits, and what is tried again.
+"""Sends the client's HTTP requests to the agent, with timeouts and retries.
 
-A lost connection, and a response that says that the cluster has no leader just now, are tried again until the time of the call is over. A
-write that must not be done twice (``is_repeatable=False``) is only tried again if the agent cannot have done it.
+A request is retried until its timeout if the connection is lost, or if the response says that the cluster currently has no leader. A write
+that must not be applied twice (``is_repeatable=False``) is retried only if the agent cannot have applied it.
 """
 
 from __future__ import annotations
@@ -25,33 +25,34 @@ from rostra.client.settings import Settings
 Query: TypeAlias = Mapping[str, str | Sequence[str]]
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 2.0
-"""Between two tries. It doubles each time."""
+"""The bounds of the pause between two attempts. The pause doubles each time."""
 OVERLOADED: Final = frozenset({429, 503})
 QUEUE_FULL: Final = "too many writes are waiting"
 QUEUE_PAUSE_MAX_S: Final = 0.25
-"""A full write queue frees places continuously, and a write that gets one needs several seconds of its timeout to wait there."""
+"""The longest pause if the server's write queue is full. The queue frees slots continuously, and a write that gets one needs several
+seconds of its timeout to wait there."""
 UNANSWERED: Final = frozenset({502, 504})
-"""A load balancer has passed the request on, and got no response."""
+"""The statuses of a load balancer that forwarded the request and got no response."""
 UNDONE: Final = (
     "No cluster leader", "No known Consul servers", "failed to get conn", "rpc error getting client",
     "No known servers", "no catalog answers", "no catalog has answered",
     "Missing node registration", "Missing check 'serfHealth' registration",
 )  # fmt: skip
-"""Texts of an agent with the status 500 if it had nobody to send the request to, or does not know its own node yet. Other such texts
-are about the request itself."""
+"""Error texts (status 500) which mean that the request was not applied: the agent had no server to send it to, or its own node is not
+registered yet. Texts that are neither here nor in ``UNKNOWN`` are about the request itself."""
 UNKNOWN: Final = ("leadership lost", "EOF", "connection reset", "i/o timeout", "may or may not have been applied")
-"""If it sent the request on and got no response."""
+"""Error texts (status 500) which mean that the agent forwarded the request and got no response."""
 REFUSALS: Final = {403: Forbidden, 404: NotFound}
 REASON_SIZE_MAX: Final = 500
 WARNINGS_MAX: Final = 100
-"""Most lists of which a client warns that they may be incomplete."""
+"""The maximum number of paths for which a client warns that ACLs may have filtered the results."""
 
 log = logging.getLogger("rostra.client")
 
 
 @dataclass(slots=True)
 class _Call:
-    """A request, and how its tries ended."""
+    """A request, and the outcome of its attempts so far."""
 
     method: str
     target: str
@@ -59,7 +60,7 @@ class _Call:
     may_be_done: bool = False
     failure: str = "no connection in time"
     last_error: str = ""
-    """The last error that the agent has answered. A later try may end without a response."""
+    """The last error that the agent returned. It is kept because a later attempt may get no response at all."""
 
     @property
     def name(self) -> str:
@@ -67,12 +68,13 @@ class _Call:
 
 
 class Http:
-    """The way to one agent. Safe for any number of tasks of one event loop; in another loop it begins anew."""
+    """The HTTP client for one agent. Any number of tasks of one event loop may share it; in another loop it opens a new connection pool."""
 
     def __init__(self, settings: Settings) -> None:
         self.timeout = settings.timeout
         self.local_address = ""
-        """The local IP address of the last connection that received status 400. A gateway replica may ask for it."""
+        """The local IP address of the last connection that received status 400. ``Agent.register`` uses it if a gateway replica demands the
+        service's address."""
         self._settings = settings
         self._agent = settings.agent
         self._tls = settings.tls()
@@ -86,7 +88,7 @@ class Http:
         self._is_closed = False
 
     async def close(self) -> None:
-        """Closes all connections. Requests under way fail."""
+        """Closes all connections. Requests in progress fail."""
         forks.detect()
         self._is_closed = True
         if self._pool is not None and self._pool.loop is asyncio.get_running_loop():
@@ -107,9 +109,13 @@ class Http:
         warns: bool = True,
         accepted: Container[int] = (200,),
     ) -> RawResponse:
-        """The response, if its status is among the ``accepted``; else raises what ``rostra.client.errors`` says. ``path`` is made by
-        ``path_of`` or ``path_of_key``. ``timeout`` is for all tries together. A blocking query is tried once: after a lost connection, its
-        index may mean nothing to the agent. ``warns``: of a list that permissions have filtered, once for each path."""
+        """Sends a request, and returns the response if its status is in ``accepted``. Otherwise raises an error from
+        ``rostra.client.errors``.
+
+        ``path`` comes from ``path_of`` or ``path_of_key``. ``timeout`` covers all attempts. A blocking query is not retried, because after
+        a lost connection its index may mean nothing to the agent. With ``warns``, a result that ACLs have filtered is logged, once per
+        path.
+        """
         scope = {"dc": self._settings.datacenter} if self._settings.datacenter else {}
         text = urlencode({**scope, **(query or {})}, doseq=True)
         call = _Call(method, self._agent.prefix + path + (f"?{text}" if text else ""), body)
@@ -131,7 +137,7 @@ class Http:
         raise _refusal(call, response)
 
     async def _try(self, call: _Call, is_blocking: bool) -> RawResponse | None:
-        """None if another try may end differently."""
+        """Makes one attempt. Returns the response, or None if a retry might have a different outcome."""
         was_maybe_done = call.may_be_done
         try:
             async with self._connections().connection(is_blocking=is_blocking) as connection:
@@ -167,8 +173,8 @@ class Http:
         return self._pool
 
     def _has_new_token(self, sent: str) -> bool:
-        """Whether the token's file now has another token than the one that was sent."""
-        with suppress(BadSetting):  # it is being replaced
+        """Reads the token file again, and returns whether its token differs from the one that was sent."""
+        with suppress(BadSetting):  # the file is being replaced
             self._token = self._settings.read_token()
         return self._token != sent
 
@@ -182,17 +188,17 @@ class Http:
 
 
 def path_of(*parts: str) -> str:
-    """``/v1/`` and the parts, each escaped: a node or a service may be called anything, also ``..``."""
+    """Returns ``/v1/`` followed by the parts. Each part is escaped, because a node or a service may have any name, even ``..``."""
     return "/v1/" + "/".join(quote(part, safe="") if part.strip(".") else part.replace(".", "%2E") for part in parts)
 
 
 def path_of_key(key: str) -> str:
-    """A key is taken as it is: its slashes are those of the path."""
+    """Returns the URL path of a key. The key's slashes are not escaped."""
     return "/v1/kv/" + quote(key)
 
 
 def _in_words(error: OSError | EOFError) -> str:
-    """The texts of asyncio count bytes and name its own calls."""
+    """Returns a readable description of a connection error. asyncio's own messages mention byte counts and internal calls."""
     if isinstance(error, EOFError | ConnectionResetError | BrokenPipeError):
         return "the agent has closed the connection"
     if isinstance(error, ConnectionRefusedError):

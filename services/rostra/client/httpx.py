@@ -1,12 +1,14 @@
-"""Transports for httpx and httpx2, with which the host of a URL is the name of a service::
+"""Transports for httpx and httpx2 that treat the host of a URL as a service name::
 
     from rostra.client.httpx import AsyncTransport  # for httpx2: rostra.client.httpx2
 
     http = httpx.AsyncClient(transport=AsyncTransport())
-    answer = await http.get("http://shop/colour")
+    response = await http.get("http://shop/colour")
 
-``calling`` decides which instance gets a request, and what is repeated. The request keeps its ``Host``, so that cookies, redirects and
-certificates belong to the service, not to an instance. This is also the source of ``rostra.client.httpx2``. Each needs only its library.
+``retry_policy`` decides which instance gets a request, and what is retried. The request keeps its ``Host``, so that cookies, redirects and
+certificates belong to the service, not to an instance.
+
+``rostra.client.httpx2`` runs this same source. Each of the two modules needs only its own library.
 """
 
 from __future__ import annotations
@@ -36,17 +38,18 @@ else:
 __all__ = ["AsyncTransport", "Transport"]
 
 POOL: Final = httpx.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=1.5)
-"""Those of httpx, but idle connections end before gunicorn (2 s) and uvicorn (5 s) end them: a POST that meets such an end is lost."""
+"""The default limits of httpx, except that idle connections are closed before gunicorn (2 s) or uvicorn (5 s) would close them. A POST that
+races with such a close is lost."""
 UNREACHED: Final = (httpx.ConnectError, httpx.ConnectTimeout)
 BROKEN: Final = (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError)
 FAILURES: Final = (*UNREACHED, *BROKEN, httpx.ReadTimeout, httpx.WriteTimeout)
-"""Of an instance. Other errors, such as a full pool, are those of the caller."""
+"""The errors that are blamed on an instance. Other errors, such as a full pool, originate in the caller's process."""
 
 Pool = TypeVar("Pool", httpx.HTTPTransport, httpx.AsyncHTTPTransport)
 
 
 class _Base(Generic[Pool]):
-    """What both transports do without waiting."""
+    """The non-blocking logic that the synchronous and the asynchronous transport share."""
 
     def __init__(self, kind: type[Pool], client: Client | None, limits: Limits, options: dict[str, Any]) -> None:
         self._kind: type[Pool] = kind
@@ -55,7 +58,7 @@ class _Base(Generic[Pool]):
         self._limits = limits
         self._trusts_environment = options.get("trust_env", True)
         verify = options.get("verify", True)
-        if not isinstance(verify, ssl.SSLContext):  # once for all pools: it reads many certificates
+        if not isinstance(verify, ssl.SSLContext):  # create it once for all pools, because it reads many certificates
             verify = httpx.create_ssl_context(verify, options.pop("cert", None), self._trusts_environment)
         self._options = {"limits": POOL, **options, "verify": verify}
         kind(**self._options)  # an unknown option fails here, not at the first request
@@ -65,7 +68,7 @@ class _Base(Generic[Pool]):
         self._lock = forks.ThreadLock()
 
     def _call(self, request: httpx.Request) -> Call | None:
-        """None if the request is not for a service."""
+        """Returns the retry state for a request to a service, or None if the URL does not name a service."""
         if not isinstance(request, httpx.Request):
             raise TypeError("a client of httpx needs a transport from rostra.client.httpx, and one of httpx2 from rostra.client.httpx2")
         name = service_in(request.url.host, request.url.port) if request.url.scheme in ("http", "https") else None
@@ -78,7 +81,8 @@ class _Base(Generic[Pool]):
         return call
 
     def _client(self) -> Client:
-        """Makes the transport's own at the first request, when the environment says where the agent is."""
+        """Returns the client that the user passed, or the transport's own. That one is created at the first request, so that the agent's
+        address is read from the environment only then."""
         with self._lock.of_this_process():
             try:
                 self._own = self._own or (None if self._given else Client())
@@ -87,11 +91,13 @@ class _Base(Generic[Pool]):
             return cast(Client, self._given or self._own)
 
     def _pool_for_service(self, request: httpx.Request) -> Pool:
-        """A pool takes any connection to the right address. So each server name has its own: a certificate was checked for one name."""
+        """Returns the connection pool for the request's TLS server name. A pool reuses any connection to the same address, but a
+        certificate was verified for only one name, so each name needs its own pool."""
         return self._pool(request.extensions["sni_hostname"] if request.url.scheme == "https" else "", "")
 
     def _pool_for_others(self, url: httpx.URL) -> Pool:
-        """Follows ``HTTPS_PROXY`` and the like, which httpx does only for clients without a transport."""
+        """Returns the pool for a URL that is not a service. Honours ``HTTPS_PROXY`` and similar variables, which httpx does only for
+        clients without a custom transport."""
         proxies = getproxies() if self._trusts_environment and "proxy" not in self._options else {}
         proxy = proxies.get(url.scheme) or proxies.get("all")
         if not proxy or proxy_bypass(url.netloc.decode()) or proxy_bypass(url.host):
@@ -106,13 +112,15 @@ class _Base(Generic[Pool]):
             return self._pools[server_name, proxy]
 
     def _forget_foreign_pools(self) -> None:
-        """Connections cannot be used in a forked child, or in another event loop, such as that of the next test."""
+        """Drops the pools of another process or event loop. Their connections are unusable in a forked child, or in a new loop such as that
+        of the next test."""
         owner = os.getpid(), asyncio.get_running_loop() if self._kind is httpx.AsyncHTTPTransport else None
         if owner != self._owner:
             self._pools, self._owner = {}, owner
 
     def _give_up_all(self) -> tuple[list[Pool], Client | None]:
-        """Returns what is to be closed. Requests under way are not repeated; a later one begins anew."""
+        """Resets the transport, and returns the pools and the client that the caller must close. Requests in progress are not retried; a
+        later request creates new pools."""
         with self._lock.of_this_process():
             self._forget_foreign_pools()
             for call in self._calls:
@@ -123,13 +131,14 @@ class _Base(Generic[Pool]):
 
 
 class Transport(_Base[httpx.HTTPTransport], httpx.BaseTransport):
-    """For ``httpx.Client``. Sends a request for ``http://NAME/`` to a healthy instance of that service, and to another one if that fails
-    and it is safe. Hosts with a dot or a port other than the scheme's, and ``localhost``, are reached as usual. It raises only the
-    errors of httpx.
+    """A transport for ``httpx.Client``. Sends a request for ``http://NAME/`` to a healthy instance of that service, and to another one if
+    that fails and it is safe. Hosts with a dot or a port other than the scheme's, and ``localhost``, are reached as usual. It raises only
+    the errors of httpx.
 
     ``client`` finds the instances, and stays open; by default the agent address comes from the environment. ``tries`` is the maximum number
-    of instances that may see one request. ``wait`` is how long a request that reaches no instance looks for one. ``avoid`` is how long
-    other instances are preferred to an instance that failed. The ``options`` are those of ``httpx.HTTPTransport``, such as ``verify``."""
+    of instances that may see one request. ``wait`` is how long a request that reaches no instance waits for one. ``avoid`` is how long
+    other instances are preferred to an instance that failed. The ``options`` are those of ``httpx.HTTPTransport``, such as ``verify``.
+    """
 
     @checked
     def __init__(
@@ -148,7 +157,7 @@ class Transport(_Base[httpx.HTTPTransport], httpx.BaseTransport):
         if own is not None:
             portal.run(own.close())
 
-    @portal.in_use()  # a failover needs the list of instances
+    @portal.in_use()  # keeps the watch running, because a failover needs the list of instances
     def _send(self, call: Call, request: httpx.Request) -> httpx.Response:
         while True:
             attempt = _Try(call, request, call.next_instance() or _wait_for_instance(call, request))
@@ -204,7 +213,7 @@ def _wait_for_instance(call: Call, request: httpx.Request) -> Instance:
 
 
 async def _await_instance(call: Call, request: httpx.Request) -> Instance:
-    """Asks the agent, which may take as long as a connection may."""
+    """Gets an instance from the agent, within the request's connect timeout."""
     while True:
         try:
             return await call.chooser.choose(call.service, call.tag, request.extensions.get("timeout", {}).get("connect"))
@@ -216,20 +225,21 @@ async def _await_instance(call: Call, request: httpx.Request) -> Instance:
 
 @contextmanager
 def _as_errors_of_httpx() -> Iterator[None]:
-    """Converts two failures of a connection that the async half of httpx lets through."""
+    """Converts two connection failures that the async code of httpx does not wrap in its own errors."""
     try:
         yield
     except ssl.SSLError as error:
         raise httpx.ReadError(str(error)) from error
     except AttributeError as error:
-        # uvloop has no socket for a connection that was reset just after it was made, and anyio looks at it before anything is sent.
+        # uvloop has no socket for a connection that was reset just after it was opened, and anyio inspects the socket before anything is
+        # sent.
         if error.obj is None and error.name in ("getpeername", "family"):
             raise httpx.ConnectError("the connection was reset at once") from error
         raise
 
 
 class _Try(httpx.SyncByteStream, httpx.AsyncByteStream):
-    """A request at one instance. It stands for the body too, to see whether any of it was taken."""
+    """One attempt to send a request to one instance. It also wraps the request body, to detect whether any of it was consumed."""
 
     def __init__(self, call: Call, request: httpx.Request, instance: Instance) -> None:
         self._call = call
@@ -247,7 +257,7 @@ class _Try(httpx.SyncByteStream, httpx.AsyncByteStream):
             yield part
 
     def request(self) -> httpx.Request:
-        """An instance without a port is reached at that of the scheme."""
+        """Returns a copy of the request, addressed to the instance. An instance without a port is reached at the scheme's default port."""
         given = self._request
         try:
             url = given.url.copy_with(host=self._instance.address, port=self._instance.port or None)
@@ -257,8 +267,9 @@ class _Try(httpx.SyncByteStream, httpx.AsyncByteStream):
         return httpx.Request(given.method, url, headers=given.headers, stream=self, extensions=extensions)
 
     def pause_after(self, error: httpx.TransportError) -> float:
-        """The time until the next try. If there is to be none, raises the error with the names of the service and the instance."""
-        is_unreached = isinstance(error, UNREACHED) and not self._is_begun  # the source of a body can raise these too
+        """Returns the seconds to pause before the next attempt. If there is no retry, raises the error again, naming the service and the
+        instance."""
+        is_unreached = isinstance(error, UNREACHED) and not self._is_begun  # the iterator that produces the body can raise these errors too
         failure = Failure.UNREACHED if is_unreached else Failure.BROKEN if isinstance(error, BROKEN) else Failure.UNABLE
         if (pause := self._call.pause_after(self._instance, failure)) is None:
             where = f"{self._call.service} at {self._instance.address} port {self._instance.port}"
@@ -271,10 +282,11 @@ class _Try(httpx.SyncByteStream, httpx.AsyncByteStream):
 
 
 class _Response(httpx.Response):
-    """Sends the request again if the body breaks off while it is read as a whole.
+    """A response that sends the request again if the connection breaks while the whole body is being read.
 
-    A transport cannot know whether its caller streams, so it must not read ahead. httpx calls ``read`` for those that do not. By then it
-    has acted on the status, so only a response with the same status can take the place of this one."""
+    A transport cannot know whether its caller streams the body, so it must not read ahead. httpx calls ``read`` for callers that do not
+    stream. By then httpx has acted on the status, so only a response with the same status can replace this one.
+    """
 
     def __init__(self, head: httpx.Response, attempt: _Try, send: Callable[[], httpx.Response | Awaitable[httpx.Response]]) -> None:
         super().__init__(head.status_code, headers=head.headers, stream=head.stream, extensions=head.extensions)

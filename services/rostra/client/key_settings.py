@@ -1,4 +1,7 @@
-"""The copies behind ``keys.settings``. A key that the token may no longer read keeps its last value."""
+"""The cache behind ``client.keys.settings``, which gives an application the values below a KV prefix as its configuration.
+
+A watch keeps each prefix up to date. If the token loses the permission to read a key, the key keeps its last value.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +24,13 @@ log = logging.getLogger("rostra.client")
 
 @dataclass(frozen=True, slots=True)
 class SettingValues:
-    """The values below a prefix, by the rest of their keys."""
+    """The values below a prefix, by key name relative to the prefix."""
 
     by_name: Mapping[str, str]
     is_filtered: bool
-    """Whether the token may not read every key below the prefix."""
+    """Whether the token lacks the permission to read some keys below the prefix."""
     kept: frozenset[str] = frozenset()
-    """The names whose values are from the time when the token could read them."""
+    """The names of keys that the token may no longer read, and whose last values are retained."""
 
     def __bool__(self) -> bool:
         return bool(self.by_name)
@@ -37,7 +40,7 @@ SettingsCopies: TypeAlias = Copies[str, SettingValues]
 
 
 def settings_copies(http: Http) -> SettingsCopies:
-    """What ``Keys.settings`` reads. The caller closes it."""
+    """Returns the cache that ``Keys.settings`` reads. The caller must close it."""
 
     def begin(prefix: str) -> Copy[SettingValues]:
         watcher = Watcher(http, path_of_key(prefix), {"recurse": ""}, warns=False)
@@ -47,7 +50,7 @@ def settings_copies(http: Http) -> SettingsCopies:
 
 
 def _parse(prefix: str, response: RawResponse) -> SettingValues:
-    entries = (entry for entry in response.each(Entry.from_json) if entry.value or not entry.key.endswith("/"))  # no folders
+    entries = (entry for entry in response.each(Entry.from_json) if entry.value or not entry.key.endswith("/"))  # skip directory markers
     by_name = {_relative(prefix, entry.key): entry.value.decode(errors="surrogateescape") for entry in entries}
     return SettingValues(by_name, response.is_filtered)
 
@@ -60,7 +63,8 @@ def _relative(prefix: str, key: str) -> str:
 
 
 async def _keep_hidden(http: Http, prefix: str, last: SettingValues | None, new: SettingValues) -> SettingValues:
-    """Adds the last values of the keys that are hidden now. Warns when a right is first missed, and when a further key is hidden."""
+    """Adds the last values of the keys that are now hidden from the token. Warns when results are first filtered, and whenever another key
+    becomes hidden."""
     if not new.is_filtered:
         return new
     last = last or SettingValues({}, is_filtered=False)
@@ -74,7 +78,7 @@ async def _keep_hidden(http: Http, prefix: str, last: SettingValues | None, new:
 
 
 async def _is_deleted(http: Http, key: str) -> bool:
-    """A list lacks deleted and hidden keys alike. The read of a single key tells them apart."""
+    """Whether the key was deleted. A list omits deleted and hidden keys alike; reading the single key distinguishes them."""
     try:
         return (await http.ask("GET", path_of_key(key), accepted=(200, 404))).status == 404
     except Forbidden:

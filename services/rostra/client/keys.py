@@ -1,4 +1,4 @@
-"""Keys and their values."""
+"""``client.keys``: reads, writes, watches and rolls back keys in the KV store."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ class Keys:
 
     @checked
     async def get(self, key: str, *, at: Moment | None = None, stale: bool = False, timeout: float | None = None) -> Entry | None:
-        """None if there is no such key. ``at`` is an index or a time; it raises ``Conflict`` if the history does not reach back so far."""
+        """Returns the entry, or None if there is no such key. ``at`` is an index or a time; it raises ``Conflict`` if the history does not
+        reach back that far."""
         if at is not None:
             found, _ = await self._run(history.entries(key, False, at), timeout, stale)
             return next(iter(found), None)
@@ -40,16 +41,16 @@ class Keys:
 
     @checked
     async def list(self, prefix: str, *, stale: bool = False, timeout: float | None = None) -> tuple[Entry, ...]:
-        """All keys with the prefix, in order."""
+        """Returns all keys with the prefix, in order."""
         response = await self._http.ask("GET", path_of_key(prefix), _query(stale, recurse=""), timeout=timeout, accepted=(200, 404))
         return response.each(Entry.from_json)
 
     @checked
     async def settings(self, prefix: str, *, strict: bool = False, timeout: float | None = None) -> KnownSettings:
-        """The values below the prefix as text, keyed by relative name. ``shop`` means ``shop/`` here. Call it for each use: only the first
-        call queries the agent, and a watch keeps the values up to date. While the agent or its servers are unreachable, the last known ones
-        are returned, and so are those of keys that the token may no longer read. ``strict`` raises ``Forbidden`` if the token may not read
-        every key below the prefix; without it, a warning is logged."""
+        """Returns the values below the prefix as text, keyed by relative name. ``shop`` means ``shop/`` here. Call it for each use: only
+        the first call queries the agent, and a watch keeps the values up to date. While the agent or its servers are unreachable, the last
+        known values are returned, and so are those of keys that the token may no longer read. ``strict`` raises ``Forbidden`` if the token
+        may not read every key below the prefix; without it, a warning is logged."""
         folder = prefix if not prefix or prefix.endswith("/") else f"{prefix}/"
         found, is_old = await self._settings.get(folder, self._http.timeout if timeout is None else timeout, strict=strict)
         if strict and found.is_filtered:
@@ -60,8 +61,8 @@ class Keys:
     async def put(
         self, key: str, value: bytes | str, *, expected: Entry | Anything | None = ANYTHING, flags: int = 0, timeout: float | None = None
     ) -> bool:
-        """Writes the key; text as UTF-8. With ``expected``, only if it is still as ``get`` returned it, where None means that there is
-        none; returns whether it was written. Such a write may raise ``OutcomeUnknown``: read the key again."""
+        """Writes the key, encoding text as UTF-8, and returns whether it was written. With ``expected``, writes only if the key is still as
+        ``get`` returned it; None means that the key must not exist. Such a write may raise ``OutcomeUnknown``: read the key again."""
         query = {"flags": str(flags)} if flags else {}
         return await self._write("PUT", key, query, expected, cast(bytes, value), timeout)
 
@@ -77,7 +78,7 @@ class Keys:
 
     @checked
     async def history(self, key: str, *, recurse: bool = False, timeout: float | None = None) -> History:
-        """The versions of the key, or with ``recurse`` of all keys with that prefix. Raises ``Conflict`` if it has no history."""
+        """Returns the versions of the key, or with ``recurse`` of all keys with that prefix. Raises ``Conflict`` if it has no history."""
         found, _ = await self._run(history.versions(key, recurse, {}), timeout)
         return History(tuple(map(Version.from_json, found["Versions"])), found["CompleteFrom"])
 
@@ -85,7 +86,8 @@ class Keys:
     async def diff(
         self, key: str, *, since: Moment | None = None, until: Moment | None = None, recurse: bool = False, timeout: float | None = None
     ) -> tuple[Difference, ...]:
-        """What changed between two moments; ``until`` is now by default. Without ``since``, the change at ``until``, or the last one."""
+        """Returns what changed between two moments; ``until`` is now by default. Without ``since``, returns the change at ``until``, or the
+        last change."""
         return await self._run(history.diff(key, recurse, since, until), timeout)
 
     @checked
@@ -119,13 +121,14 @@ class Keys:
 
     @checked
     async def watch_one(self, key: str, *, stale: bool = False) -> AsyncIterator[Entry | None]:
-        """Like ``watch``, for a single key: None while there is none."""
+        """Like ``watch``, for a single key. Yields None while the key does not exist."""
         watcher = Watcher(self._http, _path(key), _query(stale))
         while True:
             yield next(iter((await watcher.next()).each(Entry.from_json)), None)
 
     async def _run(self, dialogue: Dialogue[Result], timeout: float | None, stale: bool = False) -> Result:
-        """``timeout`` is for each request."""
+        """Runs an operation from ``history``: sends each request that it yields, and returns its result. ``timeout`` applies to each
+        request."""
         response = None
         while True:
             try:

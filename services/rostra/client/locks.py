@@ -1,13 +1,15 @@
-"""Locks and elections: a key that only one session at a time can hold, as ``consul lock`` and Consul's Go client use it.
+"""Distributed locks and leader elections. A lock is a key that only one session at a time can hold, compatible with ``consul lock`` and
+Consul's Go client.
 
-While a lock is held, one task renews its session and another watches its key. The lock counts as lost one ``ttl`` after the last successful
-renewal was sent; the cluster gives it to others only later. https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
+While a lock is held, one task renews its session and another watches its key. The holder considers the lock lost one ``ttl`` after it sent
+the last successful renewal; the cluster gives the lock to others only later.
+https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
 
-The session depends on no check, so it outlasts a failed agent. It still ends at once if the agent leaves the cluster, and then the holder
-cannot be told. The lock delay covers this case: the holder gives up before it is over.
+The session depends on no health check, so it survives a failed agent. It is still invalidated immediately if the agent leaves the cluster,
+and then the holder cannot be notified. The lock delay covers this case: the holder gives up before the delay is over.
 
-A caller that gives up first waits for the response to a write that is on its way. Otherwise the release could overtake the acquire, and the
-end of the session would begin a lock delay.
+A caller that abandons an acquisition first waits for the response to any write in flight. Otherwise the release could overtake the acquire,
+and destroying the session would start a lock delay.
 """
 
 from __future__ import annotations
@@ -32,33 +34,34 @@ from rostra.client.watching import WAIT_S
 log = logging.getLogger("rostra.client")
 
 FLAGS: Final = 0x2DDCCBC058A50C18
-"""They mark the key, so that no other one is taken for a lock."""
+"""The flags that mark a key as a lock, so that an ordinary key is not mistaken for one."""
 USUAL_DELAY_S: Final = 15.0
 MAX_DELAY_S: Final = 60.0
 """The longest lock delay that rostra and Consul apply."""
 RETRY_S: Final = 1.0
 RESPONSE_S: Final = 10.0
-"""For one request while a lock is taken, held or given back. Above the 7 s that an agent waits for a leader, so that the outcome of a write
-is known."""
+"""The timeout of one request while a lock is acquired, held or released. It exceeds the 7 s that an agent waits for a leader, so that the
+outcome of a write is known."""
 LOST_S: Final = 0.5
-"""For the end of a session whose lock is lost: its holder must hear of it soon."""
+"""The timeout for destroying the session of a lost lock. It is short, because the holder must learn of the loss soon."""
 SHARE: Final = 3
-"""A read or a renewal waits for this part of the lease. A caller that waits for the lock renews its session as often."""
+"""A read or a renewal waits at most the lease divided by this number. A caller that waits for the lock renews its session at the same
+interval."""
 RENEWALS: Final = 12
-"""The holder renews its session this often in a lease. An outage can begin just before a renewal and end just after a try, so the longest
-one that the lock survives is two of these intervals shorter than the lease."""
+"""How often the holder renews its session per lease. An outage can start just before a renewal and end just after an attempt, so the
+longest outage that the lock survives is two renewal intervals shorter than the lease."""
 
 
 class Lock:
-    """Held within ``async with``. If it is lost there, the block is cancelled, and ``LockLost`` raised."""
+    """A lock that is held within ``async with``. If it is lost there, the block is cancelled and ``LockLost`` is raised."""
 
     def __init__(self, http: Http, key: str, value: bytes, ttl: float, lock_delay: float | None, wait: float | None) -> None:
         if ttl <= 0:  # the servers accept 0 as "no TTL"
             raise BadSetting(f"ttl: expected more than 0 s, not {ttl!r}")
         self.key = key
         self.fence = 0
-        """Grows with each holder. A store that refuses lower numbers than it has seen is safe from a holder that does not know yet that it
-        has lost the lock."""
+        """A fencing token, which grows with each holder. A store that refuses lower numbers than it has seen is safe from a holder that
+        does not know yet that it has lost the lock."""
         self._http = http
         self._sessions = Sessions(http)
         self._value = value
@@ -112,7 +115,7 @@ class Lock:
 
     async def __aexit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> None:
         if self._process != os.getpid():
-            return  # a forked child: the lock is that of its parent
+            return  # a forked child: the lock belongs to its parent
         assert self._holding is not None
         assert self._block is not None
         self._holding.cancel()
@@ -125,7 +128,7 @@ class Lock:
 
     @property
     def _is_overdue(self) -> bool:
-        """Whether the session may have ended. The tasks do not notice that while the event loop is blocked."""
+        """Whether the session may have expired. The background tasks cannot notice this while the event loop is blocked."""
         return self._clock() >= self._renewed_at + self._lease
 
     @property
@@ -134,10 +137,10 @@ class Lock:
         return self._entry is not None and self._entry.session == self._session != ""
 
     async def _acquire(self) -> None:
-        """Returns when the session holds the lock. The first try is completed, however short the ``wait``."""
+        """Waits until the session holds the lock. The first attempt is always completed, however short ``wait`` is."""
         end = math.inf if self._wait is None else self._clock() + self._wait
         self._index = 0
-        # Waits for an agent with a leader. Unlike the write that follows, this read can be cancelled at once.
+        # Waits for an agent with a leader. Unlike the write that follows, this read can be cancelled immediately.
         await self._http.ask("GET", path_of_key(self.key), accepted=(200, 404))
         while True:
             try:
@@ -150,28 +153,29 @@ class Lock:
             except Refused as error:
                 if not self._session or (not isinstance(error, NotFound) and "invalid session" not in str(error)):
                     raise
-                self._session, self._index = "", 0  # it ended while the agent was away
+                self._session, self._index = "", 0  # the session expired while the agent was unreachable
             if self._clock() >= end:
                 raise LockTaken(f"{self.key}: somebody else holds the lock")
 
     async def _try(self, end: float) -> bool:
-        """Waits for a change of the key, until ``end`` at most, and takes the lock if it is free. Returns whether the session holds it."""
+        """Waits for a change of the key, at most until the deadline, and acquires the lock if it is free. Returns whether the session holds
+        it."""
         if not self._session:
             await self._take_step(self._create_session())
         await self._renew_if_older(self._lease / SHARE)
         await self._read(min(self._lease / SHARE, max(end - self._clock(), 0.001)))
         if self._entry is None or not self._entry.session:
             await self._take_step(self._claim())
-        if self._entry is None or not self._entry.session:  # its last holder died, and Consul does not tell how long the lock is delayed
+        if self._entry is None or not self._entry.session:  # a lock delay is running, and Consul does not report how long it lasts
             self._index = 0
             await asyncio.sleep(min(random.uniform(RETRY_S / 2, RETRY_S), end - self._clock()))
         elif self._is_ours:
             self.fence = self._entry.index
-            await self._renew_if_older(self._lease / RENEWALS)  # the holder begins with a whole lease, however long it has waited
+            await self._renew_if_older(self._lease / RENEWALS)  # the holder starts with a full lease, however long it has waited
         return self._is_ours
 
     async def _take_step(self, step: Coroutine[Any, Any, None]) -> None:
-        """Awaits a step that writes. It goes on if the caller is cancelled, and ``_give_back`` waits for it."""
+        """Awaits a write, which continues if the caller is cancelled. ``_give_back`` then waits for it."""
         self._taking = asyncio.create_task(step, name=f"lock {self.key}: write")
         await asyncio.shield(self._taking)
 
@@ -181,7 +185,7 @@ class Lock:
         self._session = await create_session(self._http, body)
 
     async def _claim(self) -> None:
-        """Tries to take a lock that is free, and reads who has it."""
+        """Tries to acquire a free lock, then reads which session holds it."""
         if self._entry is not None and self._entry.flags != FLAGS:
             raise ClientError(f"{self.key}: the key exists, and is no lock")
         self._index = 0
@@ -189,7 +193,7 @@ class Lock:
         await self._read()
 
     async def _hold(self, block: _Block) -> None:
-        """Returns when the lock is lost, or when that cannot be excluded."""
+        """Renews the session and watches the key. Cancels the caller's block when the lock is lost, or may have been lost."""
         with suppress(Exception):
             async with asyncio.timeout_at(self._renewed_at + self._ttl) as deadline, asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._keep_session(deadline), name=f"lock {self.key}: session")
@@ -204,7 +208,8 @@ class Lock:
         log.warning("the lock %r was lost: %s", self.key, reason)
 
     async def _keep_session(self, deadline: asyncio.Timeout) -> None:
-        """Moves the deadline on with each renewal. Raises ``NotFound`` when the session has ended."""
+        """Renews the session periodically, and extends the deadline after each renewal. Raises ``NotFound`` if the session no longer
+        exists."""
         asked = self._renewed_at
         while True:
             await asyncio.sleep(asked + self._lease / RENEWALS - self._clock())
@@ -231,14 +236,17 @@ class Lock:
         raise LockLost
 
     async def _renew_if_older(self, age: float) -> None:
-        """Raises ``NotFound`` if the session has ended. The request is sent like a blocking query: once, and not behind other requests."""
+        """Renews the session if the last renewal is at least ``age`` seconds old. Raises ``NotFound`` if the session no longer exists.
+
+        The request is sent like a blocking query: without retries, and without queueing behind other requests.
+        """
         asked = self._clock()
         if asked - self._renewed_at >= age:
             await self._http.ask("PUT", path_of("session", "renew", self._session), is_blocking=True, timeout=self._lease / SHARE)
             self._renewed_at = asked
 
     async def _read(self, wait: float = 0.0) -> None:
-        """Reads the key. With a ``wait``, and after the first time, waits for a change of it."""
+        """Reads the key. If ``wait`` is given and the key has been read before, blocks until it changes."""
         wait = min(wait, WAIT_S)
         blocking = {"index": str(self._index), "wait": duration(wait)} if self._index and wait else {}
         query = {"consistent": "", **blocking}
@@ -257,7 +265,8 @@ class Lock:
         await asyncio.sleep(random.uniform(RETRY_S / 4, RETRY_S / 2))
 
     async def _leave(self) -> None:
-        """Gives the lock back after the block. If that has blocked the event loop for the lease, the key shows whether it was lost."""
+        """Releases the lock after the caller's block. If that code blocked the event loop for a whole lease, first reads the key to see
+        whether the lock was lost."""
         if self._is_overdue and not self._was_lost:
             self._entry = None
             with suppress(ClientError):
@@ -267,8 +276,8 @@ class Lock:
         await self._give_back()
 
     async def _give_back(self) -> None:
-        """Deletes the key, so that the next one has the lock at once, and ends the session. If the agent is away, the session ends by
-        itself."""
+        """Deletes the key, so that the next caller gets the lock immediately, and destroys the session. If the agent is unreachable, the
+        session expires automatically."""
         if self._taking is not None:
             await asyncio.gather(self._taking, return_exceptions=True)
         session, entry = self._session, self._entry
@@ -276,7 +285,7 @@ class Lock:
             if session and not self._was_lost:
                 cas = {"cas": str(entry.index)} if entry and entry.session == session else {}
                 is_gone = cas and (await self._http.ask("DELETE", path_of_key(self.key), cas, timeout=RESPONSE_S)).json()
-                if not is_gone:  # somebody else wrote the key, or it is not certain that it is held
+                if not is_gone:  # another client wrote the key, or this session may not hold it
                     await self._put("release")
             if session:
                 await self._sessions.end(session, timeout=LOST_S if self._was_lost else RESPONSE_S)
@@ -288,14 +297,14 @@ class Election(Lock):
     """A leader election. The lock holder is the leader, and its ``value`` identifies it to the other candidates."""
 
     async def leader(self) -> bytes | None:
-        """The value of the leader; None if there is none. The caller does not need to be a candidate."""
+        """Returns the leader's value, or None if there is no leader. The caller does not need to be a candidate."""
         response = await self._http.ask("GET", path_of_key(self.key), accepted=(200, 404))
         entry = next(iter(response.each(Entry.from_json)), None)
         return entry.value if entry is not None and entry.session else None
 
 
 class _Block:
-    """The code within ``async with``, which is cancelled as by ``asyncio.timeout``."""
+    """The caller's code within ``async with``. It is cancelled in the same way as by ``asyncio.timeout``."""
 
     def __init__(self) -> None:
         self._task = asyncio.current_task()
@@ -306,8 +315,11 @@ class _Block:
         self._is_cancelled = self._task is not None and not self._has_ended and self._task.cancel()
 
     async def end(self, error: BaseException | None) -> tuple[asyncio.CancelledError | None, bool]:
-        """Takes the cancellation back. Returns it if it came only after the block had ended with this error, and whether others have
-        cancelled the block too."""
+        """Withdraws this object's cancellation when the block exits with ``error``.
+
+        Returns the ``CancelledError`` if it was delivered only after the block had exited, and whether other code has cancelled the task
+        too.
+        """
         self._has_ended = True
         if not self._is_cancelled or self._task is None:
             return None, isinstance(error, asyncio.CancelledError)
@@ -321,7 +333,7 @@ class _Block:
 
 
 async def _finish(work: Coroutine[Any, Any, None]) -> None:
-    """Does the work to its end, also if the caller is cancelled."""
+    """Runs the coroutine to completion, even if the caller is cancelled."""
     task = asyncio.create_task(work)
     try:
         await asyncio.shield(task)

@@ -1,4 +1,4 @@
-"""Connections that are kept after a response and used again. A pool belongs to one event loop."""
+"""A pool of keep-alive connections to the agent. A pool belongs to one event loop."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from typing import Final
 from rostra.client.connection import Connection
 
 CONNECTIONS_MAX: Final = 16
-"""For requests that are answered at once; further ones wait for their turn. By default, an agent accepts 200 connections from one address,
-which all programs of a machine share, and each blocking query needs one."""
+"""The maximum number of concurrent non-blocking requests; further ones wait. By default, an agent accepts 200 connections from one address.
+All applications on a machine share these, and each blocking query needs one."""
 IDLE_S: Final = 50.0
-"""Below the minute after which common proxies drop a silent connection."""
+"""How long an idle connection is reused. This is below the minute after which common proxies drop a silent connection."""
 
 
 class Pool:
-    """``connect`` opens a connection."""
+    """Lends out connections, and calls ``connect`` to open a new one if none is idle."""
 
     def __init__(self, connect: Callable[[], Awaitable[Connection]]) -> None:
         self.loop = asyncio.get_running_loop()
@@ -28,7 +28,7 @@ class Pool:
 
     @asynccontextmanager
     async def connection(self, *, is_blocking: bool) -> AsyncIterator[Connection]:
-        """A connection for one exchange. It is closed if the exchange fails or is cancelled."""
+        """Yields a connection for one request. The connection is closed if the request fails or is cancelled."""
         async with AsyncExitStack() as turn:
             if not is_blocking:
                 await turn.enter_async_context(self._turns)
@@ -44,13 +44,13 @@ class Pool:
                 self._keep(connection)
 
     def close(self) -> None:
-        """Closes all connections, also under their exchanges."""
+        """Closes all connections, including those with a request in progress."""
         for connection in (*self._idle, *self._busy):
             connection.close()
         self._idle.clear()
 
     def _take(self) -> Connection | None:
-        """The one that was used last, so that the others become old and are closed."""
+        """Returns the most recently used idle connection, so that the others age and are closed, or None if there is none."""
         oldest = self.loop.time() - IDLE_S
         idle, self._idle = self._idle, []
         for connection in idle:

@@ -1,6 +1,7 @@
-"""Runs coroutines for code without an event loop: in one loop, in a thread of its own, for all synchronous clients of the process.
+"""Runs coroutines for synchronous code. All synchronous clients of a process share one event loop in a background thread (the "portal").
 
-A forked child starts its own loop with its first call. Where no thread may stay in the background, the loop ends with its last user.
+A forked child starts its own loop at its first call. Where background threads must not outlive a call (see ``threads``), the loop stops
+when its last user is done.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from rostra.client import connection, forks, threads
 from rostra.client.errors import OutcomeUnknown
 
 CLEANUP_S: Final = 10.0
-"""For what an interrupted call has to undo, such as a lock that it was about to take."""
+"""How long an interrupted call may take to clean up, for example to release a lock that it was about to acquire."""
 FORK_CHECK_S: Final = 1.0
 """How often a waiting caller checks whether it is now in a child. Greenlets survive a fork, and not every fork runs a hook."""
 
@@ -34,7 +35,8 @@ class Forked(OutcomeUnknown):
 
 
 def run(work: Coroutine[Any, Any, Result]) -> Result:
-    """Awaits the work from any thread. If the caller is interrupted, as by Ctrl-C, the work is cancelled."""
+    """Runs the coroutine in the background loop and returns its result. May be called from any thread. If the caller is interrupted, as by
+    Ctrl-C, the coroutine is cancelled."""
     with in_use():
         return _portal.run(work)
 
@@ -94,7 +96,7 @@ class _Portal:
             raise
 
     def stop_if_unused(self) -> None:
-        """Leaves no task, connection or thread behind, unless the loop has a user."""
+        """Stops the loop with all its tasks, its connections and its thread, unless it still has a user."""
         with self._lock.of_this_process():
             if self.users or self._loop is None or self.thread is None:
                 return
@@ -125,7 +127,8 @@ def _run_until_stopped(loop: asyncio.AbstractEventLoop) -> None:
 
 
 async def _clean_up(loop: asyncio.AbstractEventLoop) -> None:
-    """Ends the loop's work. Unlike ``asyncio.run``, leaves async generators open, so that a watch continues in the next loop."""
+    """Cancels the loop's tasks and closes its connections. Unlike ``asyncio.run``, leaves async generators open, so that a watch continues
+    in the next loop."""
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
     for task in tasks:
         task.cancel()

@@ -1,4 +1,5 @@
-"""A program without an agent, as the catalog is to have it. ``rostra.client.stream`` exports these names."""
+"""The values that describe an application which registers itself over gRPC, without an agent. ``rostra.client.stream`` exports these
+names."""
 
 from __future__ import annotations
 
@@ -10,7 +11,7 @@ from rostra.client.values import Service, Status
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The status of a check, and a text about it."""
+    """The status of a check, and its output."""
 
     status: Status
     output: str = ""
@@ -18,7 +19,8 @@ class Result:
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """What the catalog is to have. ``results`` are by check ID."""
+    """The desired catalog state of one application: its node, its service, and the check ``results`` by check ID. ``grace`` is how many
+    seconds it stays registered without a connection."""
 
     id: str
     node: str

@@ -1,4 +1,5 @@
-"""Sessions, which hold locks. ``client.lock`` has one of its own and needs nothing from here."""
+"""Creates, renews and destroys sessions, which hold locks. Users of ``client.lock`` do not need this module, because a lock manages its own
+session."""
 
 from __future__ import annotations
 
@@ -31,7 +32,7 @@ class Sessions:
 
     @checked
     async def renew(self, session_id: str, *, timeout: float | None = None) -> None:
-        """Raises ``NotFound`` if the session has ended."""
+        """Renews the session. Raises ``NotFound`` if it no longer exists."""
         await self._http.ask("PUT", path_of("session", "renew", session_id), timeout=timeout)
 
     @checked

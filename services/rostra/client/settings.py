@@ -1,5 +1,8 @@
-"""Where the agent is and how to speak to it: arguments of ``Client`` or flags of a command, else Consul's environment variables
-(``CONSUL_HTTP_ADDR`` and so on). Every command imports this module, so it imports nothing slow, not even ``typing``."""
+"""The settings for connecting to an agent: address, token and TLS.
+
+They come from the arguments of ``Client`` or the flags of a CLI command, and otherwise from Consul's environment variables
+(``CONSUL_HTTP_ADDR`` and so on). Every command imports this module, so it imports nothing slow, not even ``typing``.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ ADDRESS = "127.0.0.1:8500"
 
 
 class Settings:
-    """An argument goes before its variable. Raises ``BadSetting`` for an invalid address."""
+    """The connection settings. An argument takes precedence over its environment variable. Raises ``BadSetting`` for an invalid address."""
 
     def __init__(
         self,
@@ -52,8 +55,8 @@ class Settings:
         self._environ = environ
 
     def find_token(self, read_file: Callable[[str], str]) -> tuple[str, str]:
-        """Returns the token, and the name of its argument or variable. Both are empty if there is none. An argument goes before any
-        variable, and a file before a token. An empty file counts as none."""
+        """Returns the token, and the name of the argument or variable that it came from. Both are empty if there is no token. Arguments
+        take precedence over variables, and a token file over a token. An empty file is skipped."""
         sources = self._token_arguments + [(name, self._environ.get(name, "")) for name in ("CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_TOKEN")]
         for name, value in sources:
             if token := read_file(value) if value and name.lower().endswith("file") else value:
@@ -61,14 +64,14 @@ class Settings:
         return "", ""
 
     def read_token(self) -> str:
-        """The token of a program. Reads the file again each time: tokens are replaced while programs run."""
+        """Returns the token for the Python client. Reads the file on every call, because tokens are replaced while applications run."""
         token, _ = self.find_token(_content)
         if not token.isprintable() or not token.isascii():
             raise BadSetting("token: it has a line end or another character that no token has")
         return token
 
     def headers(self, token: str) -> Mapping[str, str]:
-        """The headers of every request."""
+        """Returns the headers for every request."""
         headers = {"Host": self.agent.authority}
         if token:
             headers["X-Consul-Token"] = token
@@ -77,15 +80,15 @@ class Settings:
         return headers
 
     def tls(self) -> ssl.SSLContext | None:
-        """None without TLS. Trusts the given authorities, else those of the system."""
+        """Returns the TLS context, or None without TLS. It trusts the configured CAs, or those of the system if there are none."""
         if not self.agent.is_tls:
             return None
         import ssl
 
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        # As rostra.common.net.client_tls, which says why: the same certificates are good on every version of Python, and each one is
-        # trusted.
+        # The same flags as in rostra.common.net.client_tls, which explains them: every Python version accepts the same certificates, and
+        # each loaded certificate is a trust anchor.
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
         if not _says_yes(self._environ.get("CONSUL_HTTP_SSL_VERIFY", "true")):
             context.check_hostname = False
@@ -109,15 +112,18 @@ class Settings:
 
 
 class Agent:
-    """Where it listens: ``host:port``, ``http://``, ``https://`` or ``unix://``. ``prefix`` is a path before ``/v1``, for agents behind a
-    proxy. Where TLS is asked for, ``http://`` means ``https://``: a token must not go out in clear text."""
+    """The parsed address of an agent: ``host:port``, ``http://``, ``https://`` or ``unix://``.
+
+    ``prefix`` is a path before ``/v1``, for agents behind a proxy. If TLS is required, ``http://`` means ``https://``, because a token must
+    not be sent in clear text.
+    """
 
     def __init__(self, address: str, *, is_tls_asked_for: bool) -> None:
         scheme, separator, rest = address.partition("://")
         if not separator:
             scheme, rest = "http", address
         self.socket_path = rest if scheme == "unix" else ""
-        if not self.socket_path and "@" in rest.partition("/")[0]:  # not quoted: it has a password
+        if not self.socket_path and "@" in rest.partition("/")[0]:  # the error omits the address, which may contain a password
             raise BadSetting("address: expected HOST:PORT, without a user or password")
         if scheme == "unix" and sys.platform == "win32":
             raise BadSetting(f"address {address}: Python has no unix sockets on Windows")
@@ -137,13 +143,13 @@ class Agent:
 
 
 def quote(text: str | bytes, safe: str = "/") -> str:
-    """The same as ``urllib.parse.quote``, whose import takes a tenth of the time of a command."""
+    """Percent-encodes like ``urllib.parse.quote``. Importing that would take a tenth of a command's run time."""
     plain, data = f"-._~{safe}".encode(), text.encode() if isinstance(text, str) else text
     return "".join(chr(byte) if byte in plain or bytes([byte]).isalnum() else f"%{byte:02X}" for byte in data)
 
 
 def _split(address: str) -> tuple[str, int | None, str]:
-    """The host, the port and the path. Only an unusual address needs ``urllib``."""
+    """Returns the host, the port and the path. Imports ``urllib`` only for an unusual address."""
     if (plain := re.fullmatch(r"([a-z0-9.-]+):([0-9]{1,5})", address)) and int(plain[2]) < 65536:
         return plain[1], int(plain[2]), ""
     from urllib.parse import urlsplit
@@ -162,7 +168,7 @@ def _content(path: str) -> str:
 
 
 def _files(directory: str) -> list[str]:
-    """All files below the directory: OpenSSL itself only finds those named by a hash of their subject."""
+    """Returns all files below the directory. OpenSSL itself finds only those that are named by a hash of their subject."""
     return [os.path.join(path, name) for path, _, names in os.walk(directory) for name in sorted(names)]
 
 

@@ -1,12 +1,12 @@
-"""Registers a program without an agent, over gRPC with a server or agent of rostra::
+"""Registers an application that has no agent of its own, through a gRPC stream to a rostra server or agent::
 
     async with registered(Service("web", port=80), servers=["10.0.0.1:8502", "10.0.0.2:8502"]):
         await serve()
 
-The program is in the catalog within the block. If its server is lost, it continues at the next one, and clients see no change. If the
-program dies, it is removed after the ``grace`` period, or up to a third of it later.
+The application is in the catalog within the block. If its server is lost, it reconnects to the next one, and clients see no change. If the
+application dies, it is removed after the ``grace`` period, or up to a third of that period later.
 
-It needs grpcio and protobuf, which are imported with the first registration.
+This module needs grpcio and protobuf, which are imported with the first registration.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ log = logging.getLogger("rostra.client")
 
 SERVER: Final = "127.0.0.1:8502"
 PAUSE_MIN_S, PAUSE_MAX_S = 0.1, 2.0
-"""Between two servers. It doubles with each failure."""
+"""The bounds of the pause before the next server is tried. The pause doubles with each failure."""
 ROUNDS: Final = 10
-"""While the catalog may still have the program, the pauses are short enough to try each server this often in a grace period."""
+"""How often each server is tried per grace period, at least, while the application may still be in the catalog."""
 PUNCTUAL: Final = 0.8
-"""The part of the time until the next report is due after which it is sent."""
+"""The next message is sent after this fraction of the interval that the server allows."""
 LEAVE_S: Final = 2.0
-"""How long the end of a registration may take. Without a response, the program is removed after the grace period."""
+"""How long deregistering may take. Without a response, the application is removed after the grace period."""
 
 
 @checked
@@ -66,14 +66,15 @@ def registered(
     client_key: str = "",
     tls_server_name: str = "",
 ) -> Registration:
-    """Use it with ``async with``. The block starts once the application is in the catalog. Otherwise the first refusal is raised, or the
-    last failure after ``timeout``.
+    """Returns a registration, for use with ``async with``. The block starts once the application is in the catalog. Otherwise the first
+    refusal is raised, or the last failure after ``timeout``.
 
     ``servers`` are the gRPC ports of agents or servers: ``HOST:PORT``, ``https://HOST:PORT`` with TLS, or ``unix://PATH``. Default:
     ``CONSUL_GRPC_ADDR``, or the agent of this machine. ``node`` is the name of the service's own node, by default the host name with a
     unique part. ``address`` is where clients reach the service, by default the address from which it reaches the first server: give one if
     that server is on the same machine. ``grace`` is between 3 s and an hour. The checks of the service have no ``http``, ``tcp``, ``grpc``
-    or ``ttl``: the application reports their status."""
+    or ``ttl``: the application reports their status.
+    """
     settings_of = partial(
         Settings,
         timeout=math.inf if timeout is None else timeout,
@@ -101,13 +102,13 @@ class Registration:
         self._timeout = ways[0].timeout
         self._news = asyncio.Event()
         self._waiting: list[asyncio.Future[None]] = []
-        """The callers whose change the catalog does not have yet, in order."""
+        """One future for each caller whose change is not in the catalog yet, in order."""
         self._is_leaving = False
         self._failure: ClientError | None = None
-        """Why the program is not connected; None while it is."""
+        """The reason why the application is disconnected, or None while it is connected."""
         self._task: asyncio.Task[None] | None = None
         self._process = 0
-        """The process that has registered."""
+        """The ID of the process that registered."""
 
     @property
     def node(self) -> str:
@@ -199,7 +200,7 @@ class Registration:
             pause = min(2 * pause, PAUSE_MAX_S)
 
     async def _stay(self, server: Server) -> None:
-        """Returns when the program has left. Raises the error that ends the connection."""
+        """Sends changes and heartbeats to one server. Returns after deregistering, or raises the error that broke the connection."""
         if not self._wanted.address:
             address = await server.own_address()
             self._wanted = replace(self._wanted, address=address)
@@ -222,9 +223,11 @@ class Registration:
                         await self._news.wait()
 
     def _give_up(self, error: ClientError) -> None:
-        """Goes back to what the catalog has: a change that is refused must not end the registration.
+        """Reverts to the state that the catalog has, so that a refused change does not terminate the registration.
 
-        A new status stays if it is critical, or if no caller learns of the refusal. Its output may be the cause, and is dropped."""
+        A new check status is kept if it is critical, or if no caller is waiting to learn of the refusal. Its output may have caused the
+        refusal, and is dropped.
+        """
         heard, self._waiting = self._waiting, []
         is_unnoticed = all(each.done() for each in heard)
         results = dict(self._known.results)
@@ -238,7 +241,7 @@ class Registration:
 
 
 def results_of(service: Service) -> dict[str, Result]:
-    """The first results of the checks, by the IDs that an agent would give them."""
+    """Returns the initial results of the checks, by the IDs that an agent would give them."""
     return {
         check.id or f"service:{service.id or service.name}" + (f":{number}" if len(service.checks) > 1 else ""): Result(_status_of(check))
         for number, check in enumerate(service.checks, 1)

@@ -1,4 +1,5 @@
-"""The gRPC calls of ``stream``: its only module that needs grpcio and protobuf."""
+"""The gRPC calls with which ``rostra.client.stream`` registers an application that has no agent. They are in a separate module because they
+need grpcio and protobuf."""
 
 from __future__ import annotations
 
@@ -26,14 +27,14 @@ _STATUSES: Final[dict[Status, Any]] = {
 
 
 class Server:
-    """A gRPC port of an agent or server of rostra, and how to reach it."""
+    """Connects to the gRPC port of one rostra agent or server."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._agent = settings.agent
 
     async def own_address(self) -> str:
-        """The address of this machine from which the server is reached. Opens a UDP socket, but sends nothing."""
+        """Returns this machine's address on the route to the server. Opens a UDP socket, but sends nothing."""
         if self._agent.socket_path:
             return "127.0.0.1"
         try:
@@ -47,7 +48,7 @@ class Server:
 
     @asynccontextmanager
     async def connected(self, patience_s: float) -> AsyncIterator[Connection]:
-        """A connection that ends with the block. The server must answer each message within ``patience_s``."""
+        """Yields a stream that is closed when the block exits. The server must respond to each message within ``patience_s``."""
         token = self._settings.read_token()
         async with self._channel() as channel:
             call = RegistrationServiceStub(channel).RegisterProgram(metadata=(("x-consul-token", token),) if token else None)
@@ -66,7 +67,7 @@ class Server:
         return aio.secure_channel(self._agent.authority, self._credentials(), options=options)
 
     def _credentials(self) -> grpc.ChannelCredentials:
-        """Reads the files for each connection: certificates are replaced while programs run."""
+        """Returns the TLS credentials. Reads the files for each connection, because certificates are replaced while applications run."""
 
         def content(path: str) -> bytes | None:
             if not path:
@@ -87,7 +88,7 @@ class Server:
 
 
 class Connection:
-    """An open stream."""
+    """An open ``RegisterProgram`` stream."""
 
     def __init__(self, call: Any, settings: Settings, patience_s: float) -> None:
         self._call = call
@@ -95,8 +96,8 @@ class Connection:
         self._patience_s = patience_s
 
     async def say(self, program: Program | None, *, is_leaving: bool) -> float:
-        """Tells the server what the program is now; None: as before. Returns when the catalog has it, with the seconds until the next
-        message is due."""
+        """Sends the application's current state, or only a heartbeat if ``program`` is None. Waits until the catalog has it, and returns
+        the seconds until the next message is due."""
         request = registration_pb2.RegisterProgramRequest(leaves=is_leaving)
         if program is not None:
             request.header.CopyFrom(common_pb2.RequestHeader(datacenter=self._settings.datacenter))
@@ -110,7 +111,7 @@ class Connection:
             raise NotReachable(f"{self._settings.address}: no answer in time") from None
         except aio.AioRpcError as error:
             raise self._error(error.code(), error.details()) from None
-        except asyncio.InvalidStateError:  # the stream had ended before
+        except asyncio.InvalidStateError:  # the stream was already closed
             raise self._error(await self._call.code(), await self._call.details()) from None
         if response is aio.EOF:
             raise NotReachable(f"{self._settings.address}: the server ended the stream")
@@ -130,7 +131,7 @@ class Connection:
 
 
 def message_of(program: Program) -> catalog_pb2.Registration:
-    """Raises ``TypeError`` or ``ValueError`` for values that no message can have."""
+    """Converts the application's state to its protobuf message. Raises ``TypeError`` or ``ValueError`` for values that do not fit."""
     service = program.service
     names = {check.id or check_id: check.name for check, check_id in zip(service.checks, program.results, strict=False)}
     return catalog_pb2.Registration(

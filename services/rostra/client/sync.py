@@ -1,13 +1,15 @@
-"""The client without async, for threads, scripts and WSGI applications::
+"""The synchronous client, for threads, scripts and WSGI applications::
 
     from rostra.client.sync import Client
 
     with Client() as client:
         instance = client.health.choose("web")
 
-Every call runs the one of ``rostra.client`` with the same name in a background event loop (``portal``). So there is one implementation, and
-watches, locks and connections are shared by all threads. Each method here is a line: ``Blocking`` takes the parameters and the result from
-the async method, for people and type checkers alike. A generated module would say the same in more code that can grow old.
+Each method runs the async method of the same name from ``rostra.client`` in a background event loop (see ``portal``). There is thus only
+one implementation, and all threads share watches, locks and connections.
+
+Each method is declared in one line: the descriptor ``Blocking`` copies the signature of the async method, for readers and type checkers. A
+generated module would need more code, which could become outdated.
 """
 
 from __future__ import annotations
@@ -32,14 +34,14 @@ Inner = TypeVar("Inner")
 
 
 class Part(Generic[Inner]):
-    """Has the async object whose methods it runs."""
+    """The base of the synchronous wrappers. It holds the async object whose methods the wrapper runs."""
 
     def __init__(self, inner: Inner) -> None:
         self._inner = inner
 
 
 class Blocking(Generic[Parameters, Result]):
-    """A method that waits for the result of an async one."""
+    """A descriptor that turns an async method into a blocking one."""
 
     def __init__(self, method: Callable[Concatenate[Any, Parameters], Coroutine[Any, Any, Result]]) -> None:
         self._method = method
@@ -53,7 +55,8 @@ class Blocking(Generic[Parameters, Result]):
 
 
 class Looping(Generic[Parameters, Result]):
-    """A method for a ``for`` loop over what an async one yields. A watch that was waiting at a fork restarts in the child."""
+    """A descriptor that turns an async generator method into an ordinary generator. A watch that was waiting at a fork restarts in the
+    child."""
 
     def __init__(self, method: Callable[Concatenate[Any, Parameters], AsyncIterator[Result]]) -> None:
         self._method = method
@@ -96,7 +99,7 @@ def _by_identity(change: KeyChange | ServiceChange) -> dict[object, Any]:
 
 
 class Making(Generic[Parameters, Result]):
-    """A method that makes a part of its own."""
+    """A descriptor that calls a method of the async object, and wraps the result in a synchronous wrapper, such as ``Lock``."""
 
     def __init__(self, method: Callable[Concatenate[Any, Parameters], Any], part: Callable[[Any], Result]) -> None:
         self._method = method
@@ -140,7 +143,8 @@ class Health(Part[health.Health]):
 
     @checked
     def choose(self, service: str, *, tag: str = "", timeout: float | None = None) -> Instance:
-        """One healthy instance, as in the async client. With a known list, it needs no other thread, which saves most of the time."""
+        """Returns one healthy instance, as in the async client. If the list is cached, the call does not involve the background thread,
+        which saves most of its time."""
         return self._inner._chooser.at_once(service, tag) or self._choose(service, tag=tag, timeout=timeout)
 
 
@@ -169,8 +173,8 @@ class Sessions(Part[sessions.Sessions]):
 
 
 class Lock(Part[locks.Lock]):
-    """Held within ``with``. A thread cannot be cancelled: look at ``is_held`` between the steps of the work. If the lock was lost, the end
-    of the block raises ``LockLost``."""
+    """A lock that is held within ``with``. A thread cannot be cancelled, so check ``is_held`` between the steps of the work. If the lock
+    was lost, leaving the block raises ``LockLost``."""
 
     def lost(self) -> None:
         with suppress(portal.Forked):
@@ -180,7 +184,7 @@ class Lock(Part[locks.Lock]):
 
     @property
     def fence(self) -> int:
-        """Grows with each holder: see ``rostra.client.locks``."""
+        """A fencing token, which grows with each holder: see ``rostra.client.locks``."""
         return self._inner.fence
 
     @property
@@ -203,7 +207,7 @@ class Lock(Part[locks.Lock]):
 
 
 class Election(Lock):
-    """The holder of the lock leads."""
+    """A leader election: the holder of the lock is the leader."""
 
     leader = Blocking(locks.Election.leader)
 
@@ -215,7 +219,7 @@ def _with_parameters_of(
 
 
 class Client(Part[client.Client]):
-    """One agent, of rostra or Consul. Make one for the program, and use it in all its threads. A forked child can go on with it."""
+    """A client for one rostra or Consul agent. Create one per application, and use it in all threads. A forked child can keep using it."""
 
     @_with_parameters_of(client.Client.__init__)
     def __init__(self, *args: Any, **options: Any) -> None:
@@ -240,7 +244,7 @@ class Client(Part[client.Client]):
 
 
 class Registration(Part[stream.Registration]):
-    """A program without an agent, in the catalog within ``with``: see ``rostra.client.stream``."""
+    """An application without an agent, which is in the catalog within ``with``: see ``rostra.client.stream``."""
 
     report = Blocking(stream.Registration.report)
     update = Blocking(stream.Registration.update)
@@ -259,7 +263,7 @@ class Registration(Part[stream.Registration]):
 
 
 def _enter(block: locks.Lock | stream.Registration) -> None:
-    """Enters a block whose tasks must run until ``_exit``."""
+    """Enters an async context manager, and keeps the background loop running for its tasks until ``_exit``."""
     with portal.in_use():
         run(block.__aenter__())
         portal.retain(block)

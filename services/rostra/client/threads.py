@@ -1,8 +1,10 @@
-"""Threads for event loops that the application does not notice, also where gevent has turned threads into greenlets.
+"""Starts the client's background threads, whose event loops must stay invisible to the application, even if gevent has turned threads into
+greenlets.
 
-asyncio keeps its running loop for each thread of the system, so a loop in one greenlet would count as running in all. Django then refuses
-every query. A real thread is no way out: it would share gevent's locks with the application, such as those of ``logging``, and both can
-hang on them."""
+asyncio records the running loop per OS thread, so a loop in one greenlet would appear to run in all of them. Django then refuses every
+database query. A real OS thread is no solution: it would share gevent's locks with the application, such as those of ``logging``, and both
+could hang on them.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from typing import Any
 
 
 def start(run: Callable[[], object], name: str) -> threading.Thread:
-    """Starts a thread that does not hold up the end of the process."""
+    """Starts a daemon thread, which does not delay the exit of the process."""
 
     def whole() -> None:
         with _own_running_loop() if _is_gevent() else nullcontext():
@@ -31,7 +33,7 @@ def may_stay_in_background() -> bool:
     """Whether a thread may outlive the calls that need it. Under uWSGI, that is true only in a worker with threads enabled.
 
     uWSGI forks without resetting the GIL, so a worker hangs if a thread of the master held it or waited for it. With threads disabled, an
-    idle worker keeps the GIL, and no watch could keep its copy up to date."""
+    idle worker keeps the GIL, and no watch could keep its cache up to date."""
     uwsgi = sys.modules.get("uwsgi")
     if uwsgi is None or not hasattr(uwsgi, "masterpid"):
         return True
@@ -40,7 +42,7 @@ def may_stay_in_background() -> bool:
 
 
 def identity() -> int:
-    """The calling thread of the system, for ``signal.pthread_kill``."""
+    """Returns the ID of the calling OS thread, for ``signal.pthread_kill``."""
     get = sys.modules["gevent.monkey"].get_original("_thread", "get_ident") if _is_gevent() else threading.get_ident
     return int(get())
 
@@ -51,7 +53,7 @@ def _is_gevent() -> bool:
 
 @contextmanager
 def _own_running_loop() -> Iterator[None]:
-    """Exchanges asyncio's running loop at each switch to and from the calling greenlet."""
+    """Swaps asyncio's running loop at each switch to and from the calling greenlet, so that other greenlets do not see its loop."""
     greenlet = sys.modules["greenlet"]
     ours, hidden, is_over = greenlet.getcurrent(), None, False
 

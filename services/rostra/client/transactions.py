@@ -1,4 +1,4 @@
-"""Divides writes of keys into bodies for ``/v1/txn``."""
+"""Splits KV writes into batches that each fit into one ``/v1/txn`` request."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 BODY_SIZE_MAX: Final = 512 * 1024
-"""Of one transaction, by default."""
+"""The largest transaction body that an agent accepts by default, in bytes."""
 
 
 class Write(NamedTuple):
-    """``cas`` is the modify index for the verbs ``cas`` and ``delete-cas``."""
+    """One KV operation. ``cas`` is the modify index for the verbs ``cas`` and ``delete-cas``."""
 
     key: str
     flags: int
@@ -22,14 +22,14 @@ class Write(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """Keys that are written together, and the transaction that does it."""
+    """The writes of one transaction, and its request body."""
 
     writes: list[Write]
     body: bytes
 
 
 def batches(writes: Iterable[Write], operations_max: int) -> Iterator[Batch]:
-    """As many writes at a time as a transaction takes. One that is too large for any is alone."""
+    """Yields batches that are as large as a transaction allows. A write that is too large for any transaction gets a batch of its own."""
     batch: list[Write] = []
     operations: list[bytes] = []
     size = 2

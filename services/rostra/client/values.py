@@ -1,6 +1,6 @@
-"""What the client takes and gives: frozen dataclasses. Times are in seconds.
+"""The frozen dataclasses that the client accepts and returns. Times are in seconds.
 
-``from_json`` reads the spelling of Consul's API, ``to_json`` writes it. Instances and entries can be compared, and kept in sets.
+``from_json`` and ``to_json`` convert from and to the JSON of Consul's API. Instances and entries can be compared, and kept in sets.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ PASSING: Final = "passing"
 WARNING: Final = "warning"
 CRITICAL: Final = "critical"
 DURATION_MAX_S: Final = 9e9
-"""Almost 292 years, the most that agents read."""
+"""The longest duration that agents can parse: almost 292 years."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Check:
     status: Status = CRITICAL
     """The status until the first result."""
     deregister_after: float = 0.0
-    """Removes the service after it has been critical for this long; 0: never. Agents check every 30 s, and use at least one minute."""
+    """Removes the service after it has been critical for this long; 0 means never. Agents check every 30 s, and use at least one minute."""
     more: Mapping[str, Any] = field(default_factory=dict, hash=False)
     """Other fields, as Consul's API calls them: ``{"TLSSkipVerify": True}``."""
 
@@ -72,7 +72,7 @@ class Service:
     meta: Mapping[str, str] = field(default_factory=dict, hash=False)
     checks: Sequence[Check] = ()
     weight: int = 1
-    """How often it is chosen, compared with the other instances."""
+    """How often this instance is chosen, relative to the other instances."""
     more: Mapping[str, Any] = field(default_factory=dict, hash=False)
     """Other fields, as Consul's API calls them: ``{"EnableTagOverride": True}``."""
 
@@ -88,7 +88,7 @@ class Service:
 
     @classmethod
     def from_json(cls, record: Mapping[str, Any]) -> Service:
-        """Without its checks, which agents list by themselves."""
+        """Parses a service without its checks, which agents list separately."""
         return cls(
             name=record["Service"],
             port=record["Port"],
@@ -126,25 +126,25 @@ class Instance:
     id: str
     node: str
     address: str
-    """IP address or host name: of the service, else of its node."""
+    """The IP address or host name of the service, or that of its node if the service has none."""
     port: int
     tags: tuple[str, ...]
     meta: Mapping[str, str] = field(hash=False)
     status: Status
     """The worst status among its checks and its node's checks."""
     weight: int
-    """In this status."""
+    """The instance's weight in its current status."""
     checks: tuple[CheckResult, ...] = field(compare=False, repr=False)
-    """Not compared: their outputs change all the time."""
+    """The check results. They are ignored in comparisons, because their outputs change all the time."""
 
     @property
     def identity(self) -> tuple[str, str]:
-        """Stays the same while the rest changes."""
+        """The node name and the service ID, which stay the same while other fields change."""
         return self.node, self.id
 
     @classmethod
     def from_json(cls, record: Mapping[str, Any]) -> Instance:
-        """From an entry of ``/v1/health/service``."""
+        """Parses an entry of ``/v1/health/service``."""
         node, service = record["Node"], record["Service"]
         checks = tuple(CheckResult.from_json(check) for check in record["Checks"] or ())
         statuses: set[Status] = {check.status for check in checks}
@@ -190,7 +190,8 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A key with its value. ``index`` grows with each change of it; ``session`` holds its lock, and is empty if there is none."""
+    """A key with its value. ``index`` grows with each change of the key. ``session`` is the session that holds its lock, or empty if there
+    is none."""
 
     key: str
     value: bytes
@@ -206,8 +207,8 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """One version of a key. ``value`` is None for a deletion, and ``time`` for a change before the history began. ``author`` is the name of
-    the token, else its accessor ID, else what made the change. ``is_restored``: it came from a backup."""
+    """One version of a key. ``value`` is None for a deletion, and ``time`` is None for a change before the history started. ``author`` is
+    the name of the token, else its accessor ID, else what made the change. ``is_restored`` is true if the version came from a backup."""
 
     key: str
     value: bytes | None
@@ -226,7 +227,7 @@ class Version:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """Versions in order of key, the newest first. None is missing from the index ``complete_from`` on."""
+    """Versions sorted by key, the newest first. No version is missing from the index ``complete_from`` on."""
 
     versions: tuple[Version, ...]
     complete_from: int
@@ -234,7 +235,7 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A key whose value or flags differ between two moments. None: it did not exist."""
+    """A key whose value or flags differ between two moments. ``before`` or ``after`` is None if the key did not exist then."""
 
     key: str
     before: Entry | None
@@ -243,7 +244,8 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Rollback:
-    """What a rollback has changed. A rollback to the index ``undo_to`` undoes it; None: its history keeps too few versions for that."""
+    """The changes that a rollback made. A rollback to the index ``undo_to`` undoes them. It is None if the history keeps too few versions
+    for that."""
 
     differences: tuple[Difference, ...]
     undo_to: int | None
@@ -268,7 +270,7 @@ class KnownSettings(Mapping[str, str]):
 
 
 class Anything(Enum):
-    """As ``expected``: whatever the key is."""
+    """The default for ``expected``: write regardless of the key's current state."""
 
     ANYTHING = "anything"
 
@@ -297,7 +299,7 @@ class KeyChange:
 
 
 def duration(seconds: float) -> str:
-    """As Consul's API reads it."""
+    """Formats seconds as a duration for Consul's API."""
     return f"{round(min(seconds, DURATION_MAX_S) * 1000)}ms"
 
 
@@ -306,7 +308,8 @@ def _weights(service: Mapping[str, Any]) -> Mapping[str, int]:
 
 
 def _host_and_port(address: str) -> tuple[str, int]:
-    """The catalog has an address as it was registered: perhaps as a URL, in brackets, or with a port. The port is 0 if there is none."""
+    """Splits an address into host and port; the port is 0 if there is none. The catalog stores an address as it was registered, so it may
+    be a URL, be in brackets, or have a port."""
     text = address.strip()
     is_url = "://" in text
     if not (is_url or text.startswith("[") or text.count(":") == 1):

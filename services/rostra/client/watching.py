@@ -1,7 +1,7 @@
-"""Blocking queries, one after the other. https://developer.hashicorp.com/consul/api-docs/features/blocking
+"""Watches one API path with a loop of blocking queries. https://developer.hashicorp.com/consul/api-docs/features/blocking
 
-After an error, the next query has no index, because another agent, or a restarted one, may answer. An index that fell counts as none. An
-agent that answers at once although nothing has changed is asked more slowly.
+After an error, the next query has no index, because a different or restarted agent may respond. The index is also reset if it goes
+backwards. If an agent responds immediately although nothing has changed, the queries back off.
 """
 
 from __future__ import annotations
@@ -18,13 +18,14 @@ from rostra.client.errors import NotReachable, Refused
 from rostra.client.http import Http, Query
 
 WAIT_S: Final = 45.0
-"""How long a query waits for a change, and up to a sixteenth more. In a cluster that was restored from a backup, a real Consul may hide a
-change for as long. Even with 7 s of waiting for a leader, a query stays below the usual proxy timeout of 60 s."""
+"""How long a query waits for a change; the agent adds up to a sixteenth. In a cluster that was restored from a backup, Consul may hide a
+change for this long. Even with 7 s of waiting for a leader, a query stays below the usual proxy timeout of 60 s."""
 RESPONSE_S: Final = 10.0
-"""Without a response so long after the wait, the connection counts as lost."""
+"""If no response arrives this long after the wait time, the connection counts as lost."""
 QUICK_S: Final = 1.0
+"""A response without a change that arrives faster than this causes a pause."""
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 2.0
-"""Before the next query after an error, or after a quick answer without a change. It doubles each time."""
+"""The bounds of the pause after an error, or after a quick response without a change. The pause doubles each time."""
 
 Key = TypeVar("Key", bound=Hashable)
 Value = TypeVar("Value")
@@ -33,7 +34,8 @@ log = logging.getLogger("rostra.client")
 
 
 class Watcher:
-    """The responses to one read. Between two calls of ``next``, no connection is in use. ``warns`` is as in ``Http.ask``."""
+    """Repeats one read, and returns each changed response. No connection is in use between two calls of ``next``. ``warns`` is as in
+    ``Http.ask``."""
 
     def __init__(self, http: Http, path: str, query: Query | None = None, *, warns: bool = True) -> None:
         self._ask_agent = partial(http.ask, "GET", path, is_blocking=True, warns=warns, accepted=(200, 404))
@@ -41,13 +43,13 @@ class Watcher:
         self._index = 0
         self._last: tuple[int, int, bool] | None = None
         self.is_current = False
-        """Whether the agent answered the last query."""
+        """Whether the agent responded to the last query."""
         self.failure = ""
-        """Why it did not."""
+        """The error of the last failed query."""
 
     async def next(self, wait: float = WAIT_S) -> RawResponse:
-        """The response now, and then each one that differs from the one before. Waits as long as there is no agent. Raises ``Refused`` if
-        the agent will not answer, as without a right."""
+        """Returns the current response on the first call, and then waits for one that differs from the previous one. Retries while the
+        agent is unreachable. Raises ``Refused`` if the agent rejects the query, for example because the token lacks a permission."""
         clock = asyncio.get_running_loop().time
         pause = PAUSE_MIN_S
         while True:
@@ -64,11 +66,11 @@ class Watcher:
                 pause = PAUSE_MIN_S
 
     def start_over(self) -> None:
-        """Makes ``next`` return the response of that moment, also if it is the same as the last one."""
+        """Makes ``next`` return the current response, even if it is the same as the last one."""
         self._index, self._last = 0, None
 
     async def stale(self) -> RawResponse:
-        """The response that the agent can give without a leader."""
+        """Returns the result of a stale read, which the agent can serve without a leader."""
         return await self._ask_agent({**self._query, "stale": ""})
 
     async def _ask(self, wait: float) -> RawResponse | None:
@@ -89,7 +91,7 @@ class Watcher:
 
 
 def difference(old: Mapping[Key, Value], new: Mapping[Key, Value]) -> tuple[tuple[Value, ...], tuple[Value, ...], tuple[Value, ...]]:
-    """What was added, what was updated, and what was removed."""
+    """Returns the added, the updated and the removed values."""
     added = tuple(value for key, value in new.items() if key not in old)
     updated = tuple(value for key, value in new.items() if key in old and old[key] != value)
     return added, updated, tuple(value for key, value in old.items() if key not in new)

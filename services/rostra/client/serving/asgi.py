@@ -1,10 +1,13 @@
-"""Registration of ASGI applications: FastAPI, Starlette, Litestar, Django and others, under uvicorn, also below gunicorn::
+"""Registers each process of an ASGI application (FastAPI, Starlette, Litestar, Django and others) as a service instance. It works under
+uvicorn, also as a gunicorn worker::
 
     from rostra.client.serving.asgi import registered
 
     app = registered(app, "web")
 
-With ``uvicorn --reload`` the process does not wait for clients when it leaves."""
+The wrapper uses the ASGI lifespan events to start and stop a ``Presence``, which keeps the instance registered. ``Hold`` delays SIGTERM
+until clients have noticed the deregistration. With ``uvicorn --reload``, the process does not wait for clients.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +40,8 @@ def registered(app: App, service: str | Service, *, wait: float = WAIT_S, ttl: f
 
 
 class _Registered:
+    """The ASGI middleware that registers the process at startup and deregisters it at shutdown."""
+
     def __init__(self, app: Application, registration: Registration) -> None:
         self._app = app
         self._registration = registration
@@ -74,7 +79,7 @@ class _Registered:
         try:
             await self._app(scope, receive_first, send_first)
         except Exception:
-            if not has_answered:  # it knows no lifespan, as Django's, and is served all the same
+            if not has_answered:  # the application does not support lifespan events (Django), but is served anyway
                 self._begin()
             raise
         if not has_answered:
@@ -108,11 +113,12 @@ class _Registered:
 
 
 def _end_before(server: Any, presence: Presence) -> None:
-    """Ends the instance before uvicorn closes its port. The end of the lifespan comes after the last request, and for Django never."""
+    """Patches uvicorn to deregister the instance before it closes its port. The lifespan's shutdown event comes only after the last
+    request, and for Django never."""
     theirs = server.shutdown
 
     async def shutdown(*arguments: Any, **options: Any) -> None:
-        is_spent = not server.should_exit  # it stops by itself only at its limit of requests
+        is_spent = not server.should_exit  # the only reason why uvicorn stops without a signal
         await presence.ended(is_replaced=is_spent and (is_gunicorn() or server.config.workers > 1))
         await theirs(*arguments, **options)
 
@@ -120,7 +126,7 @@ def _end_before(server: Any, presence: Presence) -> None:
 
 
 def _closing(send: Send) -> Send:
-    """Tells clients not to use their connection again: the server is about to end it."""
+    """Wraps ``send`` to add ``Connection: close``, so that clients do not reuse a connection that the server is about to close."""
 
     async def send_closing(message: Message) -> None:
         if message["type"] == "http.response.start":

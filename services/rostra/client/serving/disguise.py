@@ -1,4 +1,4 @@
-"""Lets a wrapper pass for the ASGI application that it wraps. The application itself is not changed, so it can be registered twice."""
+"""Makes a wrapper look like the ASGI application that it wraps. The application itself is not modified, so it can be registered twice."""
 
 from __future__ import annotations
 

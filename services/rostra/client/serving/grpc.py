@@ -1,11 +1,13 @@
-"""Registration of gRPC servers, of ``grpc`` and of ``grpc.aio``::
+"""Registers a gRPC server (``grpc`` or ``grpc.aio``) as a service instance::
 
     from rostra.client.serving.grpc import registered
 
     with registered(server, "greeter"):              # async with, for a server of grpc.aio
         server.wait_for_termination()                # await ...
 
-At SIGTERM, after clients have noticed, the server is stopped, unless the program has a handler of its own."""
+At SIGTERM, the instance is deregistered first. After clients have had time to notice, the server is stopped, unless the application has its
+own signal handler.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,7 @@ def registered(
 
 
 class Registered:
-    """The instance, for as long as its block."""
+    """A context manager that keeps the instance registered within its block."""
 
     def __init__(self, server: grpc.Server | grpc.aio.Server, registration: Registration, grace: float) -> None:
         self._server = server
@@ -68,7 +70,8 @@ class Registered:
         server: Any = self._server
 
         def stop() -> None:
-            """In a signal handler, which must not wait for a lock that the code below it may hold."""
+            """Stops the server without blocking. This runs in a signal handler, which must not wait for a lock that the interrupted code
+            may hold."""
             if loop is None:
                 threading.Thread(target=server.stop, args=(self._grace,), name="stop the server").start()
             else:

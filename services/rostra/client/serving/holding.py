@@ -1,7 +1,8 @@
-"""Holds SIGTERM back from a server until the instance has left discovery and clients have noticed.
+"""Delays SIGTERM for an application server until its instance has deregistered and clients have had time to notice.
 
-A second signal ends the process at once. But not every second SIGTERM is meant so: service managers signal all processes of a service, and
-then a parent passes the signal on to its workers once more."""
+A second signal stops the process immediately. A repeated SIGTERM does not always mean that, however: service managers signal all processes
+of a service, and the parent then forwards the signal to its workers again.
+"""
 
 from __future__ import annotations
 
@@ -23,14 +24,17 @@ from rostra.client.serving.presence import Presence
 log = logging.getLogger("rostra.client.serving")
 
 SAME_S: Final = 1.0
-"""Another SIGTERM within this time is the same one. Parents look for signals twice a second (uvicorn)."""
+"""A second SIGTERM within this time is treated as a duplicate. uvicorn's parent process polls for signals twice a second."""
 URGENT: Final = (signal.SIGINT, getattr(signal, "SIGQUIT", signal.SIGINT))
-"""Gunicorn sends its workers SIGQUIT when it gets a second signal itself."""
+"""The signals that cut the delay short. gunicorn sends its workers SIGQUIT when it gets a second signal itself."""
 
 
 class Hold:
-    """Begins at once. The server must have set its handlers by now. Where nobody handles SIGTERM, ``stop`` is called in the main thread
-    instead of dying."""
+    """Intercepts SIGTERM from its creation on, and re-raises it once ``presence`` has deregistered the instance.
+
+    The server must already have installed its handlers. If it has none for SIGTERM, ``stop`` is called in the main thread instead of
+    terminating the process.
+    """
 
     def __init__(self, presence: Presence, stop: Callable[[], None] | None = None) -> None:
         self._presence = presence
@@ -42,7 +46,7 @@ class Hold:
         if threading.current_thread() is not threading.main_thread():
             return  # only the main thread may set handlers; tests run the server in another thread
         if sys.platform == "win32":
-            return  # nobody can send SIGTERM there
+            return  # Windows cannot send SIGTERM
         if _is_elsewhere(self._theirs[signal.SIGTERM]) or (self._theirs[signal.SIGTERM] == signal.SIG_DFL and stop is None):
             log.warning("SIGTERM cannot be held back from this server: its instance is found until it has stopped")
             return
@@ -50,7 +54,7 @@ class Hold:
         presence.over.add_done_callback(lambda _: self._wake())
 
     def release(self) -> None:
-        """Gives the signals back to the server."""
+        """Restores the server's own signal handlers."""
         for number, handler in self._theirs.items():
             if getattr(signal.getsignal(number), "__self__", None) is self:
                 signal.signal(number, handler)
@@ -72,7 +76,7 @@ class Hold:
             for urgent in URGENT:
                 signal.signal(urgent, self._on_second)
             self._presence.leave()
-        elif now > since + SAME_S and not is_gunicorn():  # gunicorn repeats SIGTERM every second until a worker has ended
+        elif now > since + SAME_S and not is_gunicorn():  # gunicorn repeats SIGTERM every second until a worker has exited
             self._on_second(signal.SIGINT, frame)
 
     def _on_second(self, number: int, frame: FrameType | None) -> None:
@@ -82,12 +86,14 @@ class Hold:
         signal.raise_signal(number)
 
     def _wake(self) -> None:
-        """Calls the handler again: the thread of the presence may not stop a server. The signal also ends a wait for events."""
+        """Sends SIGTERM again so that the handler runs in the main thread, because the presence's thread must not stop the server. The
+        signal also interrupts a wait for events."""
         if sys.platform != "win32" and self._since is not None:
             signal.pthread_kill(self._thread, signal.SIGTERM)
 
 
 def _is_elsewhere(handler: Any) -> bool:
-    """Whether ``loop.add_signal_handler`` was used: the event loop learns of a signal before its handler is called."""
+    """Whether the handler was installed with ``loop.add_signal_handler``. Such a signal cannot be delayed, because the event loop learns of
+    it before the handler is called."""
     is_uvloop = isinstance(getattr(handler, "__self__", None), asyncio.AbstractEventLoop)
     return is_uvloop or getattr(handler, "__module__", "") == "asyncio.unix_events"

@@ -1,4 +1,5 @@
-"""Where the server of this process listens, whether it does yet, and whether others go on to when this process ends."""
+"""Finds the sockets on which the application server in this process listens, so that its address and port can be registered. Also detects
+uvicorn and gunicorn, and whether the port stays open after this process exits."""
 
 from __future__ import annotations
 
@@ -12,19 +13,21 @@ from contextlib import suppress
 from typing import Any, TypeAlias
 
 Listening: TypeAlias = Callable[[], Iterable[Any]]
-"""The listening sockets; none before the server accepts connections."""
+"""A function that returns the listening sockets. It returns none until the server accepts connections."""
 
 
 def by_uvicorn(server: Any) -> Listening:
-    """What a ``uvicorn.Server`` says."""
+    """Returns a function that lists the sockets of a ``uvicorn.Server``."""
     return lambda: [each for listener in getattr(server, "servers", ()) for each in listener.sockets or ()]
 
 
 def by_process() -> Iterable[Any]:
-    """All listening sockets of this process, for a server that does not say which are its own. Raises ``NotImplementedError`` on other
-    systems than Linux.
+    """Yields all listening sockets of this process, for a server that does not expose its own. Raises ``NotImplementedError`` except on
+    Linux.
 
-    The descriptors are only borrowed: to close a copy of one would end the locks that the process has on that file, such as SQLite's."""
+    The descriptors are borrowed, not duplicated: closing a duplicate would release the locks that the process holds on that file, such as
+    SQLite's.
+    """
     if sys.platform != "linux":
         raise NotImplementedError
     for name in os.listdir("/dev/fd"):
@@ -42,7 +45,8 @@ def by_process() -> Iterable[Any]:
 
 
 def uvicorn_server() -> Any | None:
-    """The ``uvicorn.Server`` that runs in this process. It handles SIGTERM itself, also below gunicorn."""
+    """Returns the ``uvicorn.Server`` that runs in this process, or None. It is found through its SIGTERM handler, which it also installs
+    under gunicorn."""
     server = getattr(signal.getsignal(signal.SIGTERM), "__self__", None)
     return server if hasattr(server, "server_state") else None
 
@@ -53,8 +57,11 @@ def is_gunicorn() -> bool:
 
 
 def is_kept_by_gunicorn(listening: Listening) -> bool:
-    """Whether the master goes on to listen at these sockets, because it only replaces its workers. It closes them before it stops
-    permanently. Linux tells this about a master that runs as the same user; otherwise the response is no."""
+    """Whether gunicorn's master still listens on these sockets, which means that it is only replacing its workers. Before a shutdown it
+    closes them.
+
+    This can be determined only on Linux, for a master that runs as the same user. Otherwise the result is False.
+    """
     if not is_gunicorn():
         return False
     directory = f"/proc/{os.getppid()}/fd"

@@ -1,4 +1,5 @@
-"""Warns of an instance that other machines find but cannot reach. uvicorn and gunicorn listen on 127.0.0.1 unless told otherwise."""
+"""Warns if an instance is registered with a loopback address, so that other machines can discover it but not reach it. uvicorn and gunicorn
+listen on 127.0.0.1 by default."""
 
 from __future__ import annotations
 
@@ -17,8 +18,11 @@ RETRY_S: Final = 10.0
 
 
 async def warn_of_loopback(http: Http, service: Service) -> None:
-    """A cluster whose servers have loopback addresses ends at this machine, as that of ``rostra agent -dev``. The list of servers needs no
-    right, unlike the address of the agent. Waits until there is one."""
+    """Logs a warning if the service has a loopback address and the cluster extends beyond this machine.
+
+    A cluster whose servers all have loopback addresses, such as that of ``rostra agent -dev``, is local. The list of servers is used
+    because reading it needs no permission, unlike the agent's address. Waits until the list is not empty.
+    """
     if not _is_loopback(service.address):
         return
     while not (servers := await _servers(http)):  # noqa: ASYNC110 - the list cannot be watched

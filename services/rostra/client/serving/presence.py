@@ -1,5 +1,8 @@
-"""One instance in discovery: registered once its server listens, kept alive, registered again when the agent has forgotten it, and
-deregistered in the end. An agent that is away never holds up the application: the log says so, and it is asked again."""
+"""Keeps one process of an application server registered as a service instance with the local agent.
+
+``Presence`` registers the instance once the server listens, sends heartbeats to a TTL check, registers again if the agent has lost the
+instance, and deregisters at shutdown. An unreachable agent never blocks the application: the problem is logged, and the request is retried.
+"""
 
 from __future__ import annotations
 
@@ -25,22 +28,26 @@ from rostra.client.serving.replacement import await_successor, is_set_within, le
 log = logging.getLogger("rostra.client.serving")
 
 BEATS_PER_TTL: Final = 3
-"""One may be lost, and one late."""
+"""This allows for one lost and one late heartbeat."""
 LOOK_MIN_S, LOOK_MAX_S = 0.01, 1.0
-"""Between two looks whether the server listens yet."""
+"""The bounds of the pause between two checks of whether the server listens yet."""
 REQUEST_MAX_S: Final = 0.5
-"""From a connection to its first request. uvicorn drops connections without one when it stops, and clients still come if other workers have
-the same port."""
+"""How long a new connection gets to send its first request at shutdown. uvicorn drops connections without a request when it stops, and
+clients still connect if other workers share the port."""
 LEAVE_MAX_S: Final = 2.0
-"""For deregistering when the process is ending anyway. An instance that stays behind is removed by its check."""
+"""The timeout for deregistering when the process is exiting anyway. An instance that remains is removed when its check expires."""
 UNKNOWN_MAX_S: Final = 0.5
-"""For deregistering if no agent has ever answered, as on a developer's machine."""
+"""The timeout for deregistering if no agent has ever responded, as on a developer's machine."""
 
 
 class Presence:
-    """Begins at once, in a thread with an event loop of its own, so that it is the same under every server. ``over`` is done when there is
-    nothing more to do or to wait for. Heartbeats are only sent while the event loop ``application`` runs, in which ``close`` is called to
-    accept no more connections. The instance leaves when that loop is closed, and at the end of the process at the latest."""
+    """Manages the registration in a thread with its own event loop, so that it behaves the same under every server. The thread starts
+    immediately.
+
+    The future ``over`` completes when nothing is left to do or wait for. ``application`` is the application's event loop: heartbeats are
+    sent only while it runs, and ``close`` is called in it to stop accepting connections. The instance is deregistered when that loop is
+    closed, or at process exit at the latest.
+    """
 
     def __init__(
         self,
@@ -66,34 +73,35 @@ class Presence:
         threads.start(self._run, "rostra presence")
 
     def leave(self, *, at_once: bool = False) -> None:
-        """Deregisters the instance, and then gives clients time to notice unless ``at_once``. May be called in a signal handler."""
+        """Starts to deregister the instance, and then gives clients time to notice unless ``at_once`` is set. May be called in a signal
+        handler."""
         self._is_hurried |= at_once
         self.is_leaving = True
         self._call(self._notice)
 
     def end(self, *, is_replaced: bool = False) -> None:
-        """Leaves at once, and returns when that is done, or after ``LEAVE_MAX_S``. ``is_replaced``: another process will serve the same
-        port after this one has ended."""
+        """Deregisters without waiting for clients, and returns when that is done or after ``LEAVE_MAX_S``. ``is_replaced`` means that
+        another process will serve the same port after this one has exited."""
         if os.getpid() == self._process:  # a forked child has neither the thread nor the instance
             with suppress(TimeoutError):  # not Thread.join, which never waits again once a signal has interrupted it
                 self.over.result(self._begin_end(is_replaced))
 
     async def ended(self, *, is_replaced: bool = False) -> None:
-        """As ``end``, in an event loop."""
+        """Does the same as ``end``, without blocking the event loop."""
         with suppress(TimeoutError):
             await asyncio.wait_for(asyncio.wrap_future(self.over), self._begin_end(is_replaced))
 
     def _begin_end(self, is_replaced: bool) -> float:
-        """Returns the seconds that are left to wait. Several hooks of a server may end the same instance."""
+        """Starts to deregister, and returns the seconds that are left to wait. Several hooks of a server may stop the same instance."""
         if self._end_by is None:
             self._end_by, self._is_replaced = time.monotonic() + LEAVE_MAX_S, is_replaced
         self.leave(at_once=True)
         return max(0.0, self._end_by - time.monotonic())
 
     def _call(self, function: Callable[[], None]) -> None:
-        """From any thread."""
+        """Schedules ``function`` in the presence's event loop. May be called from any thread."""
         if self._loop is not None:
-            with suppress(RuntimeError):  # the loop is closed: it is over
+            with suppress(RuntimeError):  # the loop is closed, so the work is finished
                 self._loop.call_soon_threadsafe(function)
 
     def _notice(self) -> None:
@@ -132,7 +140,7 @@ class Presence:
             await http.close()
 
     async def _located(self) -> Service | None:
-        """The instance, once the server listens."""
+        """Waits until the server listens, and returns the instance to register. Returns None if the process stops first."""
         pause = LOOK_MIN_S
         try:
             while not (names := [each.getsockname() for each in self._listening()]):
@@ -144,7 +152,7 @@ class Presence:
         return self._registration.at(places(names))
 
     async def _arrive(self, http: Http, service: Service) -> None:
-        """What follows the first registration, and must not delay a heartbeat."""
+        """Does the work that follows the first registration. It is a separate task so that it cannot delay a heartbeat."""
         await self._known.wait()
         await remove_predecessors(Agent(http), service)
         if not self._registration.service.address:
@@ -155,7 +163,7 @@ class Presence:
         clock = asyncio.get_running_loop().time
         is_registered = False
         while True:
-            due = clock() + interval  # from the beginning of a try, so that one that takes long does not delay the next
+            due = clock() + interval  # measured from the start of an attempt, so that a slow one does not delay the next
             try:
                 if is_registered:
                     await self._check_application(interval)
@@ -169,7 +177,7 @@ class Presence:
             except NotReachable as error:
                 self._complain(f"the agent does not answer; the application continues without it: {error}")
             except ClientError as error:
-                if is_registered and isinstance(error, Refused):  # the agent has forgotten it, as after a start without its data
+                if is_registered and isinstance(error, Refused):  # the agent has lost the instance, as after a restart without its data
                     is_registered, due = False, clock()
                 else:
                     self._complain(f"not registered: {error}")
@@ -178,6 +186,7 @@ class Presence:
             await asyncio.sleep(due - clock())
 
     async def _go(self, agent: Agent, service: Service) -> None:
+        """Deregisters the instance and waits for clients to notice, or leaves it registered for the next worker to remove."""
         wait = self._registration.wait
         is_known = self._known.is_set()
         is_replaced = is_known and await await_successor(agent, service, self._listening, self._hurried)
@@ -193,24 +202,24 @@ class Presence:
             log.info("deregistered %s", service.id)
             await is_set_within(self._hurried, 0 if is_replaced else wait)
             if self._application is not None and self._close is not None and not self._is_hurried:
-                with suppress(RuntimeError):  # the application has ended
+                with suppress(RuntimeError):  # the application has exited
                     self._application.call_soon_threadsafe(self._close)
                 await is_set_within(self._hurried, min(wait, REQUEST_MAX_S))
 
     async def _check_application(self, within: float) -> None:
-        """Raises ``TimeoutError`` if its event loop does not run: nobody should find this instance then."""
+        """Raises ``TimeoutError`` if the application's event loop is stuck, because the instance should then not be discovered."""
         if self._application is None:
             return
         answered = asyncio.Event()
         try:
             self._application.call_soon_threadsafe(self._call, answered.set)
-        except RuntimeError:  # the application has ended without a word
+        except RuntimeError:  # the application closed its loop without notice
             self.leave(at_once=True)
         if not await is_set_within(answered, within):
             raise TimeoutError
 
     def _complain(self, text: str) -> None:
-        """Once for each reason, until it works again."""
+        """Logs a warning, unless it repeats the previous one and nothing has succeeded in between."""
         if text != self._complaint:
             log.warning("%s", text)
             self._complaint = text

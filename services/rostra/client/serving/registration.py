@@ -1,4 +1,4 @@
-"""What is registered, and how it leaves: the arguments that all forms of ``registered`` share."""
+"""Validates the arguments that the ASGI, WSGI and gRPC forms of ``registered`` share, and builds the service instance of this process."""
 
 from __future__ import annotations
 
@@ -17,12 +17,15 @@ if TYPE_CHECKING:
     from rostra.client import sync
 
 WAIT_S: Final = 5.0
-"""Watches take milliseconds, and services have a DNS TTL of 0 unless the agent is configured otherwise. The rest is for caches that keep an
-response for some seconds anyway. It must fit into the time that supervisors give: Docker 10 s, gunicorn and Kubernetes 30 s."""
+"""How long a process keeps serving after it has deregistered, by default.
+
+Watches react within milliseconds, and services have a DNS TTL of 0 by default. The remaining time is for caches that keep a response for
+some seconds anyway. It must fit into the supervisor's stop timeout: 10 s for Docker, 30 s for gunicorn and Kubernetes.
+"""
 TTL_S: Final = 10.0
 TTL_MIN_S: Final = 1.0
 DEREGISTER_AFTER_S: Final = 60.0
-"""The least that agents accept."""
+"""How long the heartbeat check is critical before the agent removes the instance. Agents accept no lower value."""
 PORT_MAX: Final = 65535
 
 AnyClient: TypeAlias = "Client | sync.Client"
@@ -32,8 +35,11 @@ Place: TypeAlias = tuple[str, int]
 
 @dataclass(frozen=True)
 class Registration:
-    """A service whose ``port`` is 0 gets that of its server. ``wait``: from leaving discovery to the end of serving. ``ttl``: without a
-    heartbeat for so long, an instance is no longer found."""
+    """The validated arguments of ``registered``.
+
+    A service whose ``port`` is 0 gets the port of its server. ``wait`` is how long the process keeps serving after it has deregistered.
+    ``ttl`` is the time without a heartbeat after which the instance is no longer discovered.
+    """
 
     service: Service
     wait: float = WAIT_S
@@ -42,7 +48,7 @@ class Registration:
 
     @classmethod
     def of(cls, service: str | Service, wait: float, ttl: float, client: AnyClient | None) -> Registration:
-        """Raises ``BadSetting``, which names the argument."""
+        """Validates the arguments. Raises ``BadSetting``, which names the invalid one."""
         if isinstance(service, str):
             service = Service(service)
         if not isinstance(service, Service) or not service.name:
@@ -61,11 +67,12 @@ class Registration:
         return cls(service, wait, ttl, inner)
 
     def connect(self) -> Http:
-        """A way of its own to the agent, so that the application can go on using its client."""
+        """Returns a separate HTTP client for the agent, so that the application can keep using its own."""
         return Http((self.client or Client())._http._settings)
 
     def at(self, places: Collection[Place] | None) -> Service:
-        """The instance of this process, whose server listens at these ``places``, if they are known. Its ID is a new one each time."""
+        """Returns the instance to register for this process, with a new ID on each call. The argument lists the addresses on which the
+        server listens, or is None if they are unknown."""
         port = self.service.port or _only_port(places)
         identity = f"{self.service.name}-{os.getpid()}-{secrets.token_hex(4)}"
         heartbeat = Check(
@@ -77,13 +84,16 @@ class Registration:
 
 
 def places(names: Iterable[Any]) -> set[Place]:
-    """Those of TCP: the name of a unix socket is a string."""
+    """Returns the address and port of each TCP socket name. Unix sockets, whose names are strings, are skipped."""
     return {(name[0].partition("%")[0], name[1]) for name in names if isinstance(name, tuple)}
 
 
 def _needs_copy(check: Check) -> bool:
-    """The next registration on the node takes a check with a fixed ID. The ID must stay, because sessions and alerts may name it. A copy of
-    a TTL check would get no reports."""
+    """Whether the check also needs a copy with an ID that is unique to this process.
+
+    The next registration on the node takes over a check with a fixed ID. That ID must stay, because sessions and alerts may refer to it. A
+    TTL check is not copied, because the copy would get no reports.
+    """
     has_ttl = any(value for name, value in check.to_json().items() if name.upper() == "TTL")
     return bool(check.id) and not has_ttl
 
@@ -101,7 +111,8 @@ def _only_port(places: Collection[Place] | None) -> int:
 
 
 def _address(hosts: Collection[str]) -> str:
-    """Empty, which means that of the node, if the server listens on all addresses. IPv4 goes before IPv6."""
+    """Returns the address to register, preferring IPv4. Returns an empty string, which means the node's address, if the server listens on
+    all addresses."""
     addresses = [ip_address(host) for host in hosts]
     plain = [(isinstance(one, IPv6Address) and one.ipv4_mapped) or one for one in addresses]
     if not plain or any(address.is_unspecified for address in plain):

@@ -1,8 +1,12 @@
-"""Keeps a service in discovery while gunicorn replaces its workers. The port is open all the time, and connections wait there for a worker.
+"""Keeps a service discoverable while gunicorn replaces its workers. The port stays open throughout, and connections queue there for a
+worker.
 
-At SIGHUP, gunicorn stops all old workers while the new ones have yet to load the application, so the old ones wait for a successor. After
-``--max-requests``, it starts a new worker only when the old one has ended. That one leaves its instance behind, and the successor removes
-it. Without a successor, its heartbeat expires."""
+At SIGHUP, gunicorn stops all old workers before the new ones have loaded the application, so the old ones wait for a successor before they
+deregister. After ``--max-requests``, gunicorn starts a new worker only when the old one has exited. The old worker then leaves its instance
+registered, and the successor removes it. Without a successor, its heartbeat check expires.
+
+Workers learn each other's state from the outputs of their heartbeat checks.
+"""
 
 from __future__ import annotations
 
@@ -17,16 +21,16 @@ from rostra.client.errors import ClientError
 from rostra.client.serving.listening import Listening, is_kept_by_gunicorn
 
 LEAVING: Final = "leaves as soon as there is another instance at its port"
-"""As the output of its heartbeat, by which workers that were told to stop together know each other."""
+"""The heartbeat output of a stopping worker, so that workers that stop together do not take each other for successors."""
 ENDED: Final = "has ended, and is removed by the next worker at its port"
 LOOK_S: Final = 0.25
 SUCCESSOR_MAX_S: Final = 60.0
-"""The new workers may be of a version that does not register."""
+"""The longest wait for a successor. The new workers may run a version of the application that does not register."""
 
 
 async def await_successor(agent: Agent, service: Service, listening: Listening, hurried: asyncio.Event) -> bool:
-    """Returns whether another process serves the same port from now on. Does not wait if the server stops permanently, nor when ``hurried``
-    is set, nor without an agent."""
+    """Waits until another process serves the same port, and returns whether one does. Does not wait if the server is shutting down, if
+    ``hurried`` is set, or if the agent is unreachable."""
     deadline = asyncio.get_running_loop().time() + SUCCESSOR_MAX_S
     while not hurried.is_set() and is_kept_by_gunicorn(listening) and asyncio.get_running_loop().time() < deadline:
         try:
@@ -41,16 +45,18 @@ async def await_successor(agent: Agent, service: Service, listening: Listening, 
 
 
 async def leave_behind(agent: Agent, service: Service, within: float) -> bool:
-    """Returns whether the instance stays for a successor to remove, because no other process serves its port."""
+    """Marks the instance as exited. Returns True if it should stay registered for a successor to remove, because no other process serves
+    its port."""
     with suppress(ClientError, TimeoutError):
         async with asyncio.timeout(within):
-            await agent.report(service.checks[0].id, PASSING, ENDED)  # first, so that a successor that comes just now sees it
+            await agent.report(service.checks[0].id, PASSING, ENDED)  # first, so that a successor that is starting right now sees it
             return not await _has_successor(agent, service)
     return False
 
 
 async def remove_predecessors(agent: Agent, service: Service) -> None:
-    """Deregisters what ``leave_behind`` has left at this port. Waits while clients can find nothing else there, at most for its TTL."""
+    """Deregisters the instances that ``leave_behind`` left at this port. While they are the only ones there that clients can discover, it
+    waits, at most for their TTL."""
     with suppress(ClientError):
         while True:
             heartbeats = await _heartbeats_at_port(agent, service)
@@ -59,12 +65,12 @@ async def remove_predecessors(agent: Agent, service: Service) -> None:
                 break
             await asyncio.sleep(LOOK_S)
         for heartbeat in heartbeats:
-            if heartbeat.output.endswith(ENDED):  # an agent puts words before it when the TTL has expired
+            if heartbeat.output.endswith(ENDED):  # the agent adds a prefix when the TTL has expired
                 await agent.deregister(heartbeat.service_id)
 
 
 async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
-    """Waits for the event for so long at most."""
+    """Waits at most ``seconds`` for the event, and returns whether it was set."""
     try:
         async with asyncio.timeout(seconds):
             return await event.wait()
@@ -77,7 +83,11 @@ async def _has_successor(agent: Agent, service: Service) -> bool:
 
 
 async def _heartbeats_at_port(agent: Agent, service: Service) -> list[CheckResult]:
-    """A heartbeat counts as critical if any check of its instance is, as before that check's first result, unless all instances are."""
+    """Returns the heartbeat checks of all instances with this service's name, address and port.
+
+    A heartbeat is returned as critical if any check of its instance is critical, as it is before the check's first result. This does not
+    apply if all instances are unhealthy.
+    """
     services = await agent.services()
     own = services.get(service.id, service)  # registration at a gateway replica may have added an address
     place = own.name, own.address, own.port

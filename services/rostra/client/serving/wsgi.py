@@ -1,4 +1,4 @@
-"""Registration of WSGI applications under gunicorn, in ``gunicorn.conf.py``::
+"""Registers each gunicorn worker of a WSGI application as a service instance. Use it in ``gunicorn.conf.py``::
 
 from rostra.client.serving.wsgi import registered
 
@@ -21,8 +21,8 @@ from rostra.client.serving.registration import TTL_S, WAIT_S, AnyClient, Registr
 def registered(
     service: str | Service, *, wait: float = WAIT_S, ttl: float = TTL_S, client: AnyClient | None = None
 ) -> Callable[[Any], None]:
-    """A gunicorn hook that makes each worker an instance of ``service``. ``wait`` must be well below gunicorn's ``graceful_timeout``.
-    ``client`` selects the agent; by default its address comes from the environment."""
+    """Returns a gunicorn hook that makes each worker an instance of ``service``. ``wait`` must be well below gunicorn's
+    ``graceful_timeout``. ``client`` selects the agent; by default its address comes from the environment."""
     registration = Registration.of(service, wait, ttl, client)
 
     def post_worker_init(worker: Any) -> None:
