@@ -1,6 +1,6 @@
 """Reads the configuration from flags, environment variables and files in Consul's style, and returns one frozen ``Settings``.
 
-``load``          entry point: reads all sources, applies the rules, reports all problems at once
+``load``          entry point: reads all sources, applies the rules, reports all problems together
 ``node_review``   the same for all processes of a node
 ``key``           one row of the table of settings; ``rows`` has the rows, ``keys`` joins them
 ``flags``         command line and environment variables
@@ -12,7 +12,7 @@
 ``repeated_ids``  rules for services and checks with the same ID
 ``replica``       rules for a process with ``-servers``
 ``admission``     rules for a node that has its identity from ``-init`` or ``-invite``
-``layouts``       rules for processes on another host than gossip
+``layouts``       rules for processes on a different host from gossip
 ``roles``         rules for roles, upstreams and role listeners
 ``etcd``          rules for a log on etcd
 ``rules``         rules for node, domains, HTTP, server, data directory and watches

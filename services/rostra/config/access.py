@@ -1,4 +1,7 @@
-"""Rules for the ``acl`` block. Its settings have old names, which Consul 1.8 accepts with this precedence too."""
+"""Validates the ``acl`` block and derives its effective values.
+
+Its settings also have old names. The new name wins if both are set, as in Consul 1.8.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ def settle_access(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def _rename(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Takes over values that only an old name has."""
+    """Copies each value that is set only under an old name to the new name. Warns if both are set and differ."""
     taken = {path for path in merged.given if merged.values[path] != ""}
     for old, new in OLD_NAMES.items():
         if old not in taken:
@@ -47,7 +50,7 @@ def _rename(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def _warn_of_unused(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Warns of settings that look as if access control were on."""
+    """Warns about ACL settings that are set although access control is disabled."""
     unused = [path for path, key in SETTINGS.items() if key.field.startswith("acl.") and merged.values[path] != key.default]
     if unused:
         diagnostics.ignore(merged.origins[unused[0]], f"{', '.join(unused)}: not used, because acl.enabled is not true")

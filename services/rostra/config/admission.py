@@ -1,7 +1,8 @@
-"""Rules for a node that gets its certificate from the cluster: by ``-init``, ``-init-from``, ``-invite`` or ``auto_encrypt``
-(docs/design/admission.md). They run before all other rules, and set what a file would set.
+"""Derives the configuration of a node that gets its certificate from the cluster (*admission*): with ``-init``, ``-init-from``, ``-invite``
+or ``auto_encrypt`` (docs/design/admission.md).
 
-The data directory of an admitted node decides, with or without the flags. So a restart never falls back to plaintext.
+These rules run before all others, and set the TLS and ACL values that a configuration file would otherwise set. Once a node is admitted,
+the credentials in its data directory apply with or without those flags, so a restart never falls back to plaintext.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ from rostra.errors import BadRequest, ConfigError, RostraError
 ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
 UNSET_IF_EMPTY: Final = ("acl.default_policy", "acl.tokens.agent")
-"""For the other defaults of an admitted node, an empty value is a choice: no backups, or the default token for DNS."""
+"""The settings for which an empty value counts as not set. For the other defaults of an admitted node, an empty value is deliberate: no
+backups, or the default token for DNS."""
 HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
 """A DNS name for a certificate, in lower case."""
 PIPE_IS_FOR_BACKUP: Final = "a pipe can bring only a backup. The agent reads cluster.json more than once, so save it as a file"
@@ -37,7 +39,10 @@ NO_INIT_ON_ETCD: Final = "init is not for a log on etcd: run rostra init, and st
 
 
 class Admitted(NamedTuple):
-    """``extra`` has values by their path in ``Settings``. ``founds``: see ``settle_server``."""
+    """The result of the admission rules. ``extra`` has derived values by their path in ``Settings``.
+
+    ``founds`` is the number of servers that the first election waits for, or None if the node does not use admission.
+    """
 
     extra: Mapping[str, Value] = {}
     founds: int | None = None
@@ -47,7 +52,7 @@ class Admitted(NamedTuple):
 
 
 def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> Admitted:
-    """Sets what follows from ``-init``, from the invitation, or from an earlier admission."""
+    """Derives the settings that follow from ``-init``, from an invitation, or from an earlier admission."""
     values = merged.values
     asked = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
     if len(asked) > 1:
@@ -65,7 +70,8 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         credentials = directory.read_credentials()
     except RostraError as error:
         diagnostics.problem(merged.origin("data_dir"), str(error))
-        raise ConfigError(diagnostics.problems) from None  # the later rules would take the node for an open one, and mislead
+        # the later rules would treat the node as not secure, and report misleading problems
+        raise ConfigError(diagnostics.problems) from None
     if credentials is None and not asked:
         return _auto_encrypt(merged, directory, diagnostics)
     invite = _invitation(merged, credentials, directory, diagnostics)
@@ -79,7 +85,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         diagnostics.problem(merged.origin("init"), NO_INIT_ON_ETCD)
     fixed = _fixed(credentials, invite, directory)
     if on_etcd:
-        del fixed["bootstrap"], fixed["bootstrap_expect"]  # no election waits for them
+        del fixed["bootstrap"], fixed["bootstrap_expect"]  # with etcd, there is no first election to wait for
     elif (asked[:1] == ["init_from"] and not values["init"]) or (credentials is not None and credentials.first_tokens.management):
         del fixed["bootstrap_expect"]
     for path, value in fixed.items():
@@ -111,12 +117,12 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
 
 
 def _hosts_to_join(invite: Invite) -> list[str]:
-    """The hosts of ``rostra init -servers``. Their names still lead to the cluster when all servers have new addresses."""
+    """Returns the hosts from ``rostra init -servers``. Their names still resolve to the cluster after all servers have new addresses."""
     return [] if invite.expires_s else [address.rpartition(":")[0] for address in invite.addresses]
 
 
 def _fixed(credentials: NodeCredentials | None, invite: Invite | None, directory: AdmissionDirectory) -> dict[str, Value]:
-    """The settings that no source may change."""
+    """Returns the settings of an admitted node that no source may change."""
     fixed: dict[str, Value] = {
         f"{AGENTS}.ca_file": str(directory.authority),
         f"{AGENTS}.ca_path": "",
@@ -143,7 +149,7 @@ def _fixed(credentials: NodeCredentials | None, invite: Invite | None, directory
 
 
 def _implied(credentials: NodeCredentials | None, directory: AdmissionDirectory, *, is_server: bool) -> dict[str, Value]:
-    """The defaults of an admitted node."""
+    """Returns the defaults of an admitted node."""
     implied: dict[str, Value] = {"acl.default_policy": "deny", "datacenter": "dc1"}
     if is_server:
         implied["backup.to"] = str(directory.data / "backups")
@@ -155,7 +161,7 @@ def _implied(credentials: NodeCredentials | None, directory: AdmissionDirectory,
 def _invitation(
     merged: Merged, credentials: NodeCredentials | None, directory: AdmissionDirectory, diagnostics: Diagnostics
 ) -> Invite | None:
-    """Reads the invitation. An admitted node needs none, so it only refuses one that is surely of another cluster."""
+    """Reads the invitation. An admitted node needs none, so it only rejects one that is certainly from another cluster."""
     path = "invite" if merged.values["invite"] else "invite_file"
     if not (text := merged.values[path]):
         return None
@@ -183,8 +189,11 @@ def _invitation(
 def _cluster_file(
     merged: Merged, credentials: NodeCredentials | None, directory: AdmissionDirectory, diagnostics: Diagnostics
 ) -> ClusterFile | None:
-    """Reads the file of ``init_from``. The setting stays only for a backup, which implies ``init``. An admitted node needs no file, so it
-    only refuses one that is surely of another cluster."""
+    """Reads the ``cluster.json`` that ``init_from`` names, or returns None if it names a backup.
+
+    A backup implies ``init``, and only for a backup does the setting keep its value. An admitted node needs no file, so it only rejects one
+    that is certainly from another cluster.
+    """
     path, origin = merged.values["init_from"], merged.origin("init_from")
     if not path:
         return None
@@ -215,8 +224,11 @@ def _cluster_file(
 
 
 def _is_of_other_cluster(credentials: NodeCredentials, invite: Invite, authorities: Sequence[bytes] = ()) -> bool:
-    """An unknown CA proves nothing: it may have been made while the node was off. But two lists that both go back to the first CA of one
-    cluster have that one in common. ``authorities`` are the fingerprints in ``cluster.json``."""
+    """Whether an invitation or ``cluster.json`` is certainly from another cluster than the node's credentials.
+
+    An unknown CA proves nothing, because it may have been created while the node was off. But two complete lists of a cluster's CAs always
+    share the first one. ``authorities`` are the CA fingerprints in ``cluster.json``.
+    """
     if credentials.knows(invite.fingerprint) or any(map(credentials.knows, authorities)):
         return False
     if any(_plain(path, getattr(invite, path)) != _plain(path, getattr(credentials, path)) for path in ("datacenter", "domain")):
@@ -225,7 +237,7 @@ def _is_of_other_cluster(credentials: NodeCredentials, invite: Invite, authoriti
 
 
 def why_no_cluster_file(path: str) -> str:
-    """Returns the cure for a path that is taken for a backup, although it may be meant as ``cluster.json``; otherwise an empty string."""
+    """Returns advice if a path is treated as a backup although it may be meant as ``cluster.json``, or else an empty string."""
     if os.path.isfile(file := os.path.join(path, "cluster.json")):
         return f"a directory stands for the backups in it. To start from the secrets of rostra init, use -init-from {file}"
     return PIPE_IS_FOR_BACKUP if is_pipe(path) else ""
@@ -237,8 +249,8 @@ def is_pipe(path: str) -> bool:
 
 
 def _unless_backup(path: str) -> bytes | None:
-    """The content of the file; None for a backup, which a bucket, a directory or a pipe can hold too."""
-    from rostra.common.backup.archive import GZIP_MAGIC, is_sealed  # only -init-from pays for it
+    """Returns the content of the file, or None if the path is a backup. A bucket, a directory and a pipe always count as a backup."""
+    from rostra.common.backup.archive import GZIP_MAGIC, is_sealed  # imported late, so that only -init-from pays for it
 
     if "://" in path or (os.path.exists(path) and not os.path.isfile(path)):
         return None
@@ -256,6 +268,7 @@ def _text_of(path: Path) -> str:
 
 
 def _fix(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:
+    """Sets a fixed value, and reports a problem if a source has set another one."""
     if path in merged.given and _plain(path, merged.values[path]) != _plain(path, value):
         problem = (
             f"leave {path} out: with -init, -init-from or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
@@ -276,7 +289,7 @@ def _give(merged: Merged, path: str, value: Value, origin: str = ORIGIN) -> None
 
 
 def _auto_encrypt(merged: Merged, directory: AdmissionDirectory, diagnostics: Diagnostics) -> Admitted:
-    """A client gets its certificate from a server."""
+    """Applies ``auto_encrypt``, with which a client agent gets its certificate from a server."""
     values = merged.values
     if not values["auto_encrypt.tls"]:
         return Admitted()
@@ -294,7 +307,8 @@ def _auto_encrypt(merged: Merged, directory: AdmissionDirectory, diagnostics: Di
 
 
 def settle_credential_lifetime(merged: Merged, diagnostics: Diagnostics) -> None:
-    """A node reports when its certificate is half over, so its credential must last longer."""
+    """Ensures that ``credential_lifetime`` is at least twice ``certificate_lifetime``. A node renews its certificate after half of its
+    lifetime, and the node's credential must outlast that."""
     path, least_s = "credential_lifetime", 2 * merged.values["certificate_lifetime"]
     if merged.values[path] >= least_s:
         return

@@ -1,4 +1,4 @@
-"""Rules for the ``audit`` block, which has the form of Consul Enterprise's
+"""Validates the ``audit`` block, which has the form of Consul Enterprise's
 (https://developer.hashicorp.com/consul/docs/reference/agent/configuration-file/log#audit)."""
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ def settle_audit(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
     origin, values = merged.origin(PATH), {name: key.default for name, key in _FIELDS.items()}
     sinks = {name: sink for one in diagnostics.values if one.key.path == PATH for name, sink in one.value.items()}
     if not merged.values["audit.enabled"]:
-        diagnostics = Diagnostics()  # a sink that is not used cannot be wrong
+        diagnostics = Diagnostics()  # discard the problems of a sink that is not used
     if len(sinks) > 1:
         diagnostics.problem(origin, f"{PATH}: there can be only one, not {' and '.join(map(shown, sinks))}")
     for name, sink in list(sinks.items())[:1]:

@@ -1,4 +1,4 @@
-"""Reads ``tls_cipher_suites``. Consul has the IANA names of the suites of TLS 1.2; OpenSSL and gRPC have shorter ones."""
+"""Reads ``tls_cipher_suites``. Consul uses the IANA names of the TLS 1.2 suites; OpenSSL and gRPC use shorter ones."""
 
 from __future__ import annotations
 
@@ -21,11 +21,12 @@ SUITES: Final[Mapping[str, str]] = {
     f"TLS_ECDHE_{key}_WITH_{iana}": f"ECDHE-{key}-{short}" for key in ("ECDSA", "RSA") for iana, short in _CIPHERS.items()
 }
 _NEVER_OFFERED: Final = ("TLS_RSA_WITH_", "TLS_AES_", "TLS_CHACHA20_")
-"""Suites without forward secrecy, and those of TLS 1.3, which cannot be chosen. They may be in a list beside others."""
+"""Suites without forward secrecy, and those of TLS 1.3, which cannot be chosen. They are ignored in a list that also has usable suites."""
 
 
 def openssl_names(text: str) -> tuple[str, ...]:
-    """Returns OpenSSL's names for a list with commas; none only for an empty list. Raises ``ValueError``."""
+    """Converts a comma-separated list of IANA names to OpenSSL's names. The result is empty only for an empty list. Raises ``ValueError``
+    for an unsupported suite."""
     names = [name.strip() for name in text.split(",") if name.strip()]
     usable = [name for name in names if not name.startswith(_NEVER_OFFERED)]
     for name in usable or names:

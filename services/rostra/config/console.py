@@ -1,4 +1,4 @@
-"""Rules for the ``ui_config`` block and its old names."""
+"""Validates the web console's settings: the ``ui_config`` block and its old names."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _TAKEN = ("/v1/", "/dns-query/")
 
 
 def settle_console(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Decides where the console is. Its path begins and ends with one slash."""
+    """Normalizes the console's URL path to start and end with one slash, and validates it and the dashboard URLs."""
     for old, new in OLD_CONSOLE_NAMES.items():
         if old in merged.given and new not in merged.given:
             merged.derive(new, merged.values[old], merged.origins[old])

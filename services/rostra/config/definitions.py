@@ -90,7 +90,7 @@ def _canonical(field: str) -> str:
 
 
 def plain_with_blocks(node: Node) -> Any:
-    """``node.plain()``, but blocks with the same name, such as ``upstreams``, become a list."""
+    """Returns ``node.plain()``, except that blocks with the same name, such as ``upstreams``, become a list."""
     if not isinstance(node.value, Table):
         return node.plain()
     found: dict[str, list[Any]] = {}
@@ -109,10 +109,10 @@ def _read_field(key: Key, node: Node, origin: str, diagnostics: Diagnostics) -> 
     except ValueError as error:
         diagnostics.problem(origin, f"{key.path}: {f'expected a {key.kind.value}' if key.secret else error}")
         return None
-    if key.name == _TAGGED:  # programs that convert HCL to JSON put each block into a list
+    if key.name == _TAGGED:  # HCL-to-JSON converters put each block into a list
         return {label: each[0] if isinstance(each, list) and len(each) == 1 else each for label, each in value.items()}
     if key.kind is Kind.DURATION:
-        if not value:  # programs write "0s" for "never" or "not set"
+        if not value:  # tools write "0s" for "never" or "not set"
             return None
         raised = diagnostics.raised(key, value, origin, subject=key.path)
         return plain if raised == value else format_duration(raised)

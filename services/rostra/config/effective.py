@@ -20,7 +20,7 @@ _ORIGIN_COLUMN = 60
 
 
 def as_text(loaded: Loaded) -> str:
-    """Returns each setting that works or was set, as ``key = value  # origin``, in the groups of the help text."""
+    """Returns each setting that is supported or was set, as ``key = value  # origin``, in the groups of the help text."""
     sections = []
     for title, rows in GROUPS:
         lines = [_line(key, loaded) for key in rows if _is_shown(key, loaded)]
@@ -35,7 +35,7 @@ def as_json(loaded: Loaded) -> str:
 
 
 def described(loaded: Loaded) -> str:
-    """Returns ``as_json``, and beside it the fields that programs read from Consul's ``DebugConfig``."""
+    """Returns the settings of ``as_json``, plus the fields that applications read from Consul's ``DebugConfig``."""
     return json.dumps(_document(loaded) | _under_consuls_names(loaded.settings))
 
 
@@ -52,8 +52,10 @@ def _document(loaded: Loaded) -> dict[str, Any]:
 
 
 def _under_consuls_names(settings: Settings) -> dict[str, Any]:
-    """Addresses are resolved; one that only gossip's process knows is left out. No name may differ from a key of the settings in case
-    alone (``Datacenter``): some JSON parsers refuse that."""
+    """Returns the fields of Consul's ``DebugConfig``, with resolved addresses. An address that only gossip's process knows is omitted.
+
+    No name may differ from a setting's key only in case (``Datacenter``), because some JSON parsers refuse that.
+    """
     addresses, ports = settings.addresses, settings.ports
 
     def urls(hosts: Sequence[str], port: int, schemes: Sequence[str] = ("tcp",)) -> list[str]:
@@ -96,7 +98,8 @@ def _under_consuls_names(settings: Settings) -> dict[str, Any]:
 
 
 def _is_shown(key: Key, loaded: Loaded) -> bool:
-    """An old name is shown only if a source has set it: its default would contradict the new name."""
+    """Whether a setting is printed. An old name is printed only if a source has set it, because its default would contradict the new
+    name."""
     return bool(key.path) and (key.path in loaded.given or (key.support is Support.WORKS and not key.deprecated))
 
 

@@ -1,4 +1,4 @@
-"""Rules for ``consensus_engine`` and the ``etcd`` block."""
+"""Validates ``consensus_engine`` and the ``etcd`` block, for servers that keep the replicated log in etcd instead of the built-in Raft."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ONLY_RAFT: Final = (
     "autopilot.cleanup_dead_servers",
     "autopilot.server_stabilization_time",
 )
-"""Settings of the built-in Raft. The log on etcd has no members to choose, and etcd has timeouts of its own."""
+"""The settings that only the built-in Raft uses. With etcd, rostra manages no voters, and etcd has its own timeouts."""
 
 
 def is_on_etcd(merged: Merged) -> bool:
@@ -55,7 +55,8 @@ def settle_etcd(merged: Merged, diagnostics: Diagnostics, *, is_admitted: bool) 
 
 
 def _require_protection(merged: Merged, diagnostics: Diagnostics) -> None:
-    """The log of a secure cluster has the key of its certificate authority. Only loopback may carry it without TLS and a login."""
+    """Requires TLS and a login for every etcd endpoint that is not on loopback, because the log of a secure cluster contains the CA's
+    private key."""
     values = merged.values
     remote = [endpoint for endpoint in values["etcd.endpoints"] if not _is_loopback(endpoint)]
     missing = [] if values["etcd.ca_file"] else ["etcd.ca_file for TLS"]
@@ -67,7 +68,7 @@ def _require_protection(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def _is_loopback(endpoint: str) -> bool:
-    """No name is resolved: it could lead elsewhere later."""
+    """Whether the endpoint is on loopback. Names other than ``localhost`` are not resolved, because they could point elsewhere later."""
     host = endpoint.rpartition(":")[0].strip("[]")
     try:
         return ip_address(host).is_loopback

@@ -32,7 +32,7 @@ def read_files(flags: Sequence[Flag], config_format: str, diagnostics: Diagnosti
 
 
 def list_files(flags: Sequence[Flag], config_format: str, diagnostics: Diagnostics) -> Iterator[tuple[str, Path]]:
-    """Yields these files, each after the name of its flag. A file that is named twice is yielded once, at its last position."""
+    """Yields the flag name and the path of each configuration file. A file that is named twice is yielded once, at its last position."""
     found: dict[tuple[str, str], tuple[str, Path]] = {}
     for flag in flags:
         if flag.key in (FLAGS["config-file"], FLAGS["config-dir"]):
@@ -54,7 +54,7 @@ def read_fragments(fragments: Sequence[str], diagnostics: Diagnostics) -> None:
 
 
 def read_text(text: str, file: str, config_format: str, diagnostics: Diagnostics, *, is_typed: bool = False) -> None:
-    """Reads one document. Messages call it ``file``."""
+    """Reads one document. ``file`` is its name in messages."""
     try:
         table = READERS[config_format](text)
     except SyntaxProblem as error:
@@ -77,7 +77,7 @@ def _note_strings(value: object) -> None:
 
 
 def _files_in(directory: Path, flag: str, config_format: str, diagnostics: Diagnostics) -> Iterator[Path]:
-    """Yields the files of a directory in lexical order, without its subfolders. If ``config_format`` is empty, skips files with another
+    """Yields the files of a directory in lexical order, without its subdirectories. If ``config_format`` is empty, skips files with another
     extension, with a warning."""
     try:
         names = sorted(directory.iterdir())

@@ -18,7 +18,7 @@ from rostra.config.values import from_text, list_from_text, shown
 _OF_KUBERNETES = re.compile(
     r"_SERVICE_(HOST|PORT(_\w+)?)=|_PORT(_\d+_(TCP|UDP|SCTP))?=(tcp|udp|sctp)://|_PORT_\d+_(TCP|UDP|SCTP)_(PROTO|PORT|ADDR)="
 )
-"""Variables that Kubernetes sets in a pod for each Service of the namespace. If a Service has the name rostra, they begin with ``ROSTRA_``
+"""Variables that Kubernetes sets in a pod for each Service of the namespace. If a Service has the name rostra, they start with ``ROSTRA_``
 (kubernetes.io, "Environment variables")."""
 HELP = frozenset({"-h", "-help", "--h", "--help"})
 

@@ -1,5 +1,8 @@
-"""``rostra agent -h``: every flag with what it does, its default, its configuration key and its variable; those without effect last.
-``rostra ROLE -h``: the same for the flags that the role uses, beginning with those that connect it."""
+"""Builds the help text of the agent and of the single roles.
+
+``rostra agent -h`` lists every flag with its description, default, configuration key and environment variable; flags without effect come
+last. ``rostra ROLE -h`` lists the flags that the role uses, starting with those that connect it to the other roles.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from rostra.config.roles import WITHOUT_LISTENER
 from rostra.config.values import render
 
 WIDTH = 100
-"""Of help that goes to a file; on a terminal it is as wide as that."""
+"""The width of help that is written to a file. On a terminal, the terminal's width is used."""
 _INDENT = " " * 6
 _SUPPORT = {Support.HARMLESS: "No effect in this version", Support.REFUSED: "Not in this version"}
 _PLACEHOLDERS = {
@@ -58,7 +61,7 @@ _ON_OWN_HOST: Final = (
 
 
 def help_text(role: str | None = None) -> str:
-    """The whole text, for the agent or for one role. It is as wide as the terminal."""
+    """Returns the help text for the agent or for one role, wrapped to the terminal's width."""
     groups = [(title, [key for key in rows if key.flags and key.support is Support.WORKS]) for title, rows in GROUPS]
     idle = [key for _, rows in GROUPS for key in rows if key.flags and key.support is not Support.WORKS]
     if role is None:
@@ -119,7 +122,7 @@ def _introduction(role: str | None) -> str:
 
 
 def _entry(key: Key, role: str | None) -> str:
-    """One flag: how it is written, what it does, whether it does it yet, and where else it can be set."""
+    """Returns the help for one flag: its syntax, its description, whether it is supported, and its key and variable."""
     value = "" if key.kind is Kind.BOOL else f" <{_PLACEHOLDERS.get(key.kind, key.kind.value)}>"
     sentences = [key.help]
     if role in WITHOUT_LISTENER and (key.path in REFUSED_WITH_SERVERS or key is FLAGS["dev"]):
@@ -137,7 +140,7 @@ def _entry(key: Key, role: str | None) -> str:
 
 
 def default_text(key: Key) -> str:
-    """What holds where nobody says otherwise; empty for nothing."""
+    """Returns a setting's default as text, or an empty string if it has none."""
     text = "" if key.default is None else render(key, key.default)
     return text if key.dev is None else f"{text or 'none'}, with -dev {render(key, key.dev)}"
 

@@ -1,7 +1,7 @@
-"""One row of the table of settings. It describes a setting with its flag, environment variable and configuration key.
+"""Defines ``Key``, one row of the table of settings. A row describes a setting with its flag, environment variable and configuration key.
 
-The rows are in ``rows/``, one module for each group; ``keys`` joins them. A row has everything about its setting. Therefore the code for
-parsing, checks, merge, help and the effective configuration exists only once, for all settings.
+The rows are in ``rows/``, one module for each group; ``keys`` joins them. A row holds everything about its setting, so the code for
+parsing, validation, merging, help and the effective configuration exists only once.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Support(enum.Enum):
     HARMLESS = "harmless"
     """Accepted, with a warning that it has no effect."""
     REFUSED = "refused"
-    """An error at the start: not in this version."""
+    """Not supported in this version: an error at startup."""
 
 
 class Kind(enum.Enum):
@@ -82,9 +82,10 @@ class Key(Struct, frozen=True):
     """The default with ``-dev``; None: the same as without."""
     why: str = ""
     note: str = ""
-    """Why the setting has no effect. If it is refused: why, and what to write instead."""
+    """Why the setting has no effect, or why it is refused and what to write instead."""
     restricts: Callable[[Value], bool] | None = None
-    """Which values of a refused setting restrict something, if not all do. The others only cause a warning."""
+    """For a refused setting, whether a value would restrict something, so that ignoring it would be unsafe. Other values only cause a
+    warning. None means that all values do."""
     deprecated: str = ""
     """The replacement of a deprecated setting."""
     takes_sockets: bool = False

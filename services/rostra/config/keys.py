@@ -45,14 +45,15 @@ GROUPS: tuple[tuple[str, tuple[Key, ...]], ...] = (
 )
 
 SETTINGS: Mapping[str, Key] = {key.path: key for _, rows in GROUPS for key in rows if key.path}
-"""By configuration path."""
+"""The settings by configuration path."""
 
 DEFINITION_FIELDS: Mapping[str, Key] = {key.path: key for key in (*SERVICE, *CHECK)}
 """The fields of ``service.`` and ``check.``. They are not settings of the agent, but have the same kind of row."""
 
 FLAGS: Mapping[str, Key] = {flag: key for _, rows in GROUPS for key in rows for flag in key.flags}
 VARIABLES: Mapping[str, Key] = {key.variable: key for _, rows in GROUPS for key in reversed(rows) if key.variable}
-"""``ROSTRA_ACL_DEFAULT_POLICY`` is the variable of ``acl.default_policy`` and of its old name: the first row of a group has it."""
+"""The settings by environment variable. If two rows of a group have the same variable, the first wins: ``ROSTRA_ACL_DEFAULT_POLICY`` would
+fit both ``acl.default_policy`` and its old name."""
 
 __all__ = ["DEFINITION_FIELDS", "DEFINITION_TABLES", "FLAGS", "GROUPS", "SETTINGS", "SETTING_TABLES", "VARIABLES", "Key", "Support"]
 
@@ -65,4 +66,4 @@ SETTING_TABLES: Final = _tables_of(SETTINGS)
 """Paths of tables of settings, such as ``dns_config`` or ``dns_config.soa``."""
 
 DEFINITION_TABLES: Final = _tables_of(DEFINITION_FIELDS)
-"""The same within ``service.`` and ``check.``."""
+"""Paths of tables within ``service.`` and ``check.``."""

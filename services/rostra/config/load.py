@@ -66,21 +66,21 @@ class Loaded(msgspec.Struct, frozen=True):
 
 
 class Review(msgspec.Struct, frozen=True):
-    """Everything that can be said about a configuration, whether an agent would start with it or not."""
+    """The result of checking a configuration, whether or not an agent would start with it."""
 
     loaded: Loaded | None
-    """None if there are problems."""
+    """The loaded configuration, or None if there are problems."""
     problems: tuple[str, ...]
     warnings: tuple[str, ...]
     no_effect: tuple[str, ...]
-    """Those of the warnings that say that a setting does nothing."""
+    """The warnings that say that a setting has no effect."""
     values: Mapping[str, Value]
     """The effective values by path. A setting with a problem has its default."""
     given: frozenset[str]
     """The paths that a file, variable or flag sets."""
 
     def require(self) -> Loaded:
-        """Raises ``ConfigError`` if there are problems."""
+        """Returns the loaded configuration. Raises ``ConfigError`` if there are problems."""
         if self.loaded is None:
             raise ConfigError(self.problems)
         return self.loaded
@@ -117,7 +117,7 @@ class Sources:
         merged, diagnostics = self.merged(), Diagnostics(*map(copy, msgspec.structs.astuple(self._read)))
         try:
             extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=self._is_dev)
-        except ConfigError:  # a rule has reported a problem after which the others cannot judge
+        except ConfigError:  # a rule has reported a problem after which the other rules cannot run
             extra = {}
         warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
         given = frozenset(merged.given)
@@ -217,7 +217,8 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
 
 
 def _optional_ports(merged: Merged, role: str | None) -> tuple[str, ...]:
-    """Returns the default ports without which the process starts. A standalone service needs its port, unless it was given another."""
+    """Returns the default ports that the process may start without if they are taken. A standalone service requires its port, unless it was
+    given another listener."""
     names: tuple[str, ...] = ("dns", "http", "grpc")
     if merged.values["servers"] or (role in ("dns", "gateway") and not _has_other_listener(merged, role)):
         names = ("grpc",)

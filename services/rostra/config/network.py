@@ -1,4 +1,5 @@
-"""Rules for addresses and ports: expands templates, derives defaults and advertised addresses, reports conflicts between listeners."""
+"""Validates and completes the address and port settings: expands templates, derives defaults and advertised addresses, and reports
+conflicts between listeners."""
 
 from __future__ import annotations
 
@@ -31,7 +32,7 @@ _TCP_LISTENERS = (
     ("serf_lan", "gossip", "serf_lan"),
     ("serf_wan", "gossip", "serf_wan"),
 )
-"""Port, the role that listens on it, and the path of its addresses."""
+"""For each TCP port: its name, the role that listens on it, and the setting with its addresses."""
 _TAGGED = {
     "lan_ipv4": "advertise_addr_ipv4",
     "lan_ipv6": "advertise_addr_ipv6",
@@ -42,7 +43,8 @@ _CONFIRM = "confirm or change it with -advertise or -bind"
 _LISTED_MAX = 10
 """The most addresses that a message lists."""
 _FIRST_ADDRESSES = 256
-"""Version 0.10 read only so many IPv4 addresses. A node that missed the others must keep its working address."""
+"""Version 0.10 read only this many IPv4 addresses of a machine. They are still preferred, so that an upgraded node keeps the address that
+it had."""
 
 
 def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
@@ -75,15 +77,21 @@ def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics,
 
 
 def announced_host(settings: Settings, identity: Identity) -> str:
-    """The address at which other nodes reach the ports of this process: its ``-advertise``, else the address of its node. Other
-    services detect an address only with ``Roles.spans_hosts``, because their ports may be forwarded from gossip's host."""
+    """Returns the address at which other nodes reach this process's ports: its ``-advertise``, or else its node's address.
+
+    Services other than gossip detect their own address only with ``Roles.spans_hosts``, because otherwise their ports may be forwarded from
+    gossip's host.
+    """
     own = reachable_ip(settings.addresses.advertise)
     return own if own and not same_host(own, identity.address) else identity.address
 
 
 def host_for_agents(bind: str, settings: Settings, identity: Identity) -> str:
-    """The address that a port for other agents listens on. ``0.0.0.0`` becomes ``::``, which is both IP versions for these ports, only if
-    the node advertises an IPv6 address. ``identity`` may come from gossip in another process."""
+    """Returns the address on which a port for other agents listens.
+
+    ``0.0.0.0`` becomes ``::``, which covers both IP versions for these ports, only if the node advertises an IPv6 address. ``identity`` may
+    come from gossip in another process.
+    """
     own = settings.addresses
     advertised = (identity.address, identity.wan_address, own.advertise, own.advertise_wan, *own.tagged.values())
     return ALL_IPV6 if bind == ALL_IPV4 and any(":" in address for address in advertised) and has_ipv6() else bind
@@ -140,7 +148,8 @@ def _among_first_addresses(template: str, machine: Machine) -> str:
 
 
 def _tagged(merged: Merged, diagnostics: Diagnostics) -> dict[str, str]:
-    """The addresses that are given for one IP version. That of the LAN counts for the WAN too, unless the WAN has one of that version."""
+    """Returns the advertised addresses that are set for one IP version. A LAN address also applies to the WAN, unless the WAN has its own
+    address of that version."""
     values = merged.values
     tagged = {}
     for tag, path in _TAGGED.items():
@@ -158,7 +167,8 @@ def _tagged(merged: Merged, diagnostics: Diagnostics) -> dict[str, str]:
 
 
 def _warn_of_other_version(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
-    """Warns if gossip cannot listen on the IP version of its advertised address. That is no problem, because a gateway may translate."""
+    """Warns if gossip cannot listen on the IP version of its advertised address. This is not an error, because a network gateway may
+    translate between the versions."""
     values = merged.values
     has_wan = values["server"] and values["ports.serf_wan"] > 0 and values["advertise_addr_wan"] != values["advertise_addr"]
     for path, listens in (("advertise_addr", "serf_lan"), *([("advertise_addr_wan", "serf_wan")] if has_wan else [])):
@@ -175,7 +185,8 @@ def _warn_of_other_version(merged: Merged, machine: Machine, diagnostics: Diagno
 
 
 def _settle_writers(merged: Merged) -> None:
-    """With ``0.0.0.0``, a program that connects to ``localhost`` may come from ``::1``. It may write if ``127.0.0.1`` may."""
+    """Allows HTTP writes from ``::1`` if they are allowed from ``127.0.0.1``. On ``0.0.0.0``, an application that connects to ``localhost``
+    may arrive from ``::1``."""
     path, values = "http_config.allow_write_http_from", merged.values
     ipv4, ipv6 = (any(ip_address(own) in ip_network(network) for network in values[path]) for own in ("127.0.0.1", "::1"))
     if ipv4 and not ipv6 and any(implies_ipv6(values[f"addresses.{listener}"]) for listener in ("http", "https", "grpc")):
@@ -206,8 +217,8 @@ def _settle_advertised(merged: Merged, machine: Machine, diagnostics: Diagnostic
 
 
 def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
-    """Advertises the only private address, or else with the bind address ``::`` the only IPv6 address. If there are several or none, the
-    operator must choose."""
+    """Advertises the machine's only private address. With the bind address ``::``, its only IPv6 address is the fallback. If there are
+    several or none, the operator must choose."""
     private, kind = _private_candidates(machine, diagnostics), "private"
     of_ipv6 = machine.ipv6() if ":" in merged.values["bind_addr"] else ()
     if of_ipv6 and len(private) != 1:
@@ -230,7 +241,7 @@ def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) 
 
 
 def _private_candidates(machine: Machine, diagnostics: Diagnostics) -> tuple[InterfaceAddress, ...]:
-    """Returns the private addresses, or with a warning the only one among the ``_FIRST_ADDRESSES``."""
+    """Returns the private addresses. If exactly one of several is among the ``_FIRST_ADDRESSES``, returns only that one, with a warning."""
     private = machine.private()
     first = _first_addresses(machine).private()
     if len(first) == 1 and first != private:

@@ -1,4 +1,5 @@
-"""Checks a configuration for all the processes that will read it: an agent, or the five services."""
+"""Checks a configuration for all the processes that will read it: one agent, or the five services (``SERVICES``) that each run as a
+separate process."""
 
 from __future__ import annotations
 
@@ -26,7 +27,8 @@ def is_for_services(sources: Sources) -> bool:
 
 
 def load_node(sources: Sources, *, as_services: bool = False, machine: Machine | None = None) -> Loaded:
-    """Returns the effective configuration, or raises ``ConfigError`` with the problems of all processes. A client has three services."""
+    """Returns the effective configuration, or raises ``ConfigError`` with the problems of all processes. A client node runs only gossip,
+    dns and gateway."""
     agent = sources.review(None, machine)
     if not (as_services or is_for_services(sources)):
         return agent.require()
@@ -45,7 +47,7 @@ def load_node(sources: Sources, *, as_services: bool = False, machine: Machine |
 
 
 def _problems(reviews: Mapping[str, Review]) -> list[str]:
-    """Returns each problem once. It names the services that have it, unless all do."""
+    """Returns each problem once. Its text names the services that have it, unless all do."""
     problems = []
     for problem in _unique(each.problems for each in reviews.values()):
         roles = [role for role, each in reviews.items() if problem in each.problems]

@@ -1,6 +1,6 @@
-"""Rules for a gRPC port that the configuration does not mention: it is no more open than the HTTP API (docs/design/configuration.md).
+"""Restricts the public gRPC port to be no more open than the HTTP API, if no setting mentions that port (docs/design/configuration.md).
 
-Consul opens that port only on request. So a file that was written for Consul restricts HTTP, and has no reason to name gRPC.
+Consul opens its gRPC port only on request. So a file that was written for Consul restricts HTTP, but has no reason to mention gRPC.
 """
 
 from __future__ import annotations
@@ -34,14 +34,15 @@ def settle_public_grpc(merged: Merged, diagnostics: Diagnostics) -> dict[str, Va
 
 
 def _is_mentioned(merged: Merged) -> bool:
-    """Without a certificate, the other keys of ``tls.grpc`` have no effect. Neither have the keys of Consul's port ``grpc_tls``."""
+    """Whether the configuration sets up the gRPC port itself. Without a certificate, the other keys of ``tls.grpc`` do not count. Neither
+    do the keys of Consul's port ``grpc_tls``."""
     if not merged.given.isdisjoint(("ports.grpc", "addresses.grpc", "tls.grpc.cert_file")):
         return True
     return bool(merged.values["tls.grpc.cert_file"]) and any(path.startswith("tls.grpc.") for path in merged.given)
 
 
 def _follow(merged: Merged) -> tuple[list[str], bool]:
-    """Returns what the port does differently, and whether it must refuse IPv4."""
+    """Applies the HTTP API's restrictions to the port. Returns a description of each change, and whether the port must refuse IPv4."""
     values = merged.values
     plain, secure = _listeners(merged, "http"), _listeners(merged, "https")
     if not plain and not secure:
@@ -78,7 +79,8 @@ def _close(merged: Merged, reason: str) -> tuple[list[str], bool]:
 
 
 def _listeners(merged: Merged, name: str) -> tuple[str, ...]:
-    """The IP addresses of HTTP or HTTPS. A unix socket permits no port: every user of the machine can connect to a port."""
+    """Returns the IP addresses of HTTP or HTTPS. Unix sockets are left out: they justify no TCP port, to which every user of the machine
+    could connect."""
     addresses = merged.values[f"addresses.{name}"] if merged.values[f"ports.{name}"] > 0 else ()
     return tuple(str(ip_address(address)) for address in addresses if not address.startswith(UNIX))
 
@@ -93,15 +95,18 @@ def _is_as_strict_as_https(merged: Merged) -> bool:
 
 
 def _take_tls_of_https(merged: Merged) -> None:
-    """A certificate from ``tls.defaults`` stays, because the programs that use the port trust it."""
+    """Copies the TLS settings of HTTPS to the port. A certificate from ``tls.defaults`` is kept, because the applications that use the port
+    trust it."""
     own = () if merged.values["tls.grpc.cert_file"] else ("cert_file", "key_file", "tls_min_version")
     for name in (*own, "verify_incoming", "ca_file", "ca_path"):
         merged.derive(f"tls.grpc.{name}", merged.values[f"tls.https.{name}"], ORIGIN)
 
 
 def _narrowed(client: Sequence[str], permitted: Sequence[str]) -> tuple[str, ...]:
-    """The addresses of ``client`` on which the HTTP API listens too; if there are none, loopback addresses. The port never moves to
-    another address of a network: a firewall may protect only the ports that the operator knows."""
+    """Returns the addresses of ``client`` on which the HTTP API listens too, or loopback addresses if there are none.
+
+    The port never moves to another network address, because a firewall may protect only the ports that the operator knows about.
+    """
     client = [str(ip_address(address)) for address in client]
     offered = (*client, ALL_IPV4) if ALL_IPV6 in client else client  # unlike HTTP, gRPC takes "::" for both IP versions
     common = [one for one in (*offered, *permitted) if _covers(offered, one) and _covers(permitted, one)]

@@ -25,7 +25,7 @@ class Diagnostics(Struct):
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     no_effect: list[str] = field(default_factory=list)
-    """Those of the warnings that say that a setting does nothing."""
+    """The warnings that say that a setting has no effect."""
     bad_paths: set[str] = field(default_factory=set)
     """Paths of settings with an invalid value. They must not be reported as missing too."""
     is_partial: bool = False
@@ -33,7 +33,7 @@ class Diagnostics(Struct):
     checks_support: bool = True
     """Whether unsupported settings are reported. False for a command that sends the values to another agent, which checks them itself."""
     unread: list[str] = field(default_factory=list)
-    """Warnings of skipped files. They are printed with the problems, because they may explain them."""
+    """Warnings about skipped files. They are printed with the problems, because they may explain them."""
 
     def problem(self, origin: str, message: str) -> None:
         """Reports a problem, which prevents the start."""
@@ -111,7 +111,7 @@ def is_off(value: Value) -> bool:
 
 def did_you_mean(name: str, known: Iterable[str], *, prefix: str = "") -> str:
     """Returns `` (did you mean "..."?)`` with the most similar known name, or an empty string if none is similar."""
-    import difflib  # only a mistake pays for it
+    import difflib  # imported late, because only an error needs it
 
     nearest = difflib.get_close_matches(name, list(known), n=1, cutoff=0.6)
     return f' (did you mean "{prefix}{nearest[0]}"?)' if nearest else ""

@@ -1,4 +1,4 @@
-"""Rules for services and checks that are defined with the same ID."""
+"""Handles services and checks that the configuration defines more than once with the same ID."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Rules for a replica: a process with only dns or the gateway that ``-servers`` connects to a cluster (docs/design/processes.md)."""
+"""Validates and completes the configuration of a replica: a process that runs only dns or the gateway, belongs to no node, and connects to
+the servers that ``-servers`` names (docs/design/processes.md)."""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ from rostra.config.rules import LABEL_MAX
 DIRECTORY_PREFIX: Final = "rostra-replica-"
 
 _PER_CLIENT: Final = ("limits.http_max_conns_per_client", "limits.http_max_watch_conns_per_client")
-"""Off unless one of them is set, because all clients behind a balancer have its address."""
+"""The per-client limits. They are disabled unless one of them is set, because all clients behind a load balancer share its address."""
 
 _NO_SERVER: Final = "a replica is no server"
 _NO_GOSSIP: Final = "a replica joins no gossip"
@@ -41,7 +42,7 @@ REFUSED_WITH_SERVERS: Final = {
 
 
 def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> None:
-    """Reports what contradicts ``-servers``, and decides the name and the directory of a replica. Must run before the rules of
+    """Reports settings that contradict ``-servers``, and decides the name and the directory of a replica. Must run before the rules of
     admission."""
     values, origin = merged.values, merged.origin("servers")
     if not values["servers"]:
@@ -71,7 +72,7 @@ def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnosti
 
 
 def settle_replica_address(merged: Merged, machine: Machine) -> None:
-    """Decides the address that a replica reports of itself. No other process dials it, so a machine with several is no problem."""
+    """Chooses the address that a replica reports as its own. No other process connects to it, so any of the machine's addresses will do."""
     values = merged.values
     is_without_node = WITHOUT_LISTENER.issuperset(values["roles"]) and not values["upstreams.gossip"]
     if is_without_node and not values["advertise_addr"]:
@@ -81,7 +82,8 @@ def settle_replica_address(merged: Merged, machine: Machine) -> None:
 
 @cache
 def _suffix() -> str:
-    """Returns the end of the name and of the directory. It is new at each start, and stays when the configuration is read again."""
+    """Returns the random suffix of the replica's name and directory. It is new at each start, and stays the same when the configuration is
+    reloaded."""
     return os.urandom(4).hex()
 
 

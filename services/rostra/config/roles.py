@@ -1,4 +1,5 @@
-"""Decides which roles a process runs, and the addresses of the roles that they need (docs/guides/operate/processes.md)."""
+"""Decides which roles a process runs, and the addresses of the roles that they depend on, their *upstreams*
+(docs/guides/operate/processes.md)."""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ SERVER_ROLES = frozenset({"consensus", "catalog"})
 KEEPERS = frozenset({"gossip", "consensus", "local"})
 """Roles that store data in the data directory."""
 WITHOUT_LISTENER = frozenset({"gateway", "dns"})
-"""Roles without role listener, because no other role calls them."""
+"""Roles without a listener for other roles, because no other role calls them."""
 
 SOCKET = "unix:{data_dir}/{role}.sock"
 
@@ -51,8 +52,11 @@ def settle_roles(merged: Merged, role: str | None, diagnostics: Diagnostics) -> 
 
 
 def settle_upstreams(merged: Merged, role: str | None, directory: str, diagnostics: Diagnostics, *, is_dev: bool) -> bool:
-    """Decides the address of every upstream: the configured one, or a socket in ``directory``. Returns whether the catalogs are found by
-    gossip instead. A single role needs no ``-server``, so only gossip can tell it that its node is a client (``Wiring.use_servers``)."""
+    """Decides the address of every upstream: the configured one, or a socket in ``directory``. Returns whether the catalogs are discovered
+    through gossip instead.
+
+    A process with a single role needs no ``-server``, so it learns only from gossip that its node is a client (``Wiring.use_servers``).
+    """
     if merged.values["servers"] or "servers" in diagnostics.bad_paths:
         return True
     here = set(merged.values["roles"])
@@ -87,7 +91,7 @@ def settle_upstreams(merged: Merged, role: str | None, directory: str, diagnosti
 
 def _lacks(role: str, upstream: str, *, is_dev: bool) -> str:
     advice = f"specify its address with -{upstream}"
-    if not is_dev:  # which ignores -data-dir
+    if not is_dev:  # -dev ignores -data-dir
         advice += ", or the directory of its socket with -data-dir"
     return f"the role {role} needs {upstream}, which does not run in this process: {advice}"
 

@@ -1,4 +1,7 @@
-"""Rules between settings, and values that follow from them: node, domains, HTTP, server, data directory, backups, watches."""
+"""Cross-checks the merged settings and derives values from them: node identity, domains, HTTP, server, data directory, backups and watches.
+
+``load`` calls each function here. They update ``Merged``, the values by path, and report errors and warnings to ``Diagnostics``.
+"""
 
 from __future__ import annotations
 
@@ -110,7 +113,8 @@ def check_web_origins(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def settle_http_timeouts(merged: Merged) -> None:
-    """Takes over Consul's names. Its ``read_timeout`` is for the whole request, so it limits the head too."""
+    """Maps Consul's names for the HTTP limits to rostra's. Consul's ``read_timeout`` covers the whole request, so it limits the headers
+    too."""
     for source, path in HTTP_ALIASES.items():
         if source in merged.given and path not in merged.given:
             merged.derive(path, merged.values[source], merged.origins[source])
@@ -120,7 +124,7 @@ def settle_http_timeouts(merged: Merged) -> None:
 
 
 def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, founds: int | None = None) -> int:
-    """Checks the settings of a server. Returns how many servers the first election waits for (``Server.voters_expected``). ``founds``:
+    """Checks the settings of a server. Returns how many servers the first election waits for (``Server.voters_expected``). ``founds`` is
     that number for a node with ``-init`` or ``-invite``."""
     values = merged.values
     is_server, expected = bool(values["server"]), int(values["bootstrap_expect"])
@@ -150,13 +154,13 @@ def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, fou
 
 
 def settle_log_level(merged: Merged) -> None:
-    """An empty level, as from an unfilled template, means the default."""
+    """Replaces an empty log level, as from an unfilled template, with the default."""
     if not merged.values["log_level"]:
         merged.derive("log_level", SETTINGS["log_level"].default, "default")
 
 
 def check_telemetry(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Reports what cannot be a server, a name or a tag. Consul only warns of a rule without a sign."""
+    """Reports invalid telemetry addresses, prefixes and tags. A filter rule without a sign is only a warning, as in Consul."""
     forms = {
         "statsd_address": (r"(\S*:(?P<port>[0-9]{1,5}))?", "is not HOST:PORT"),
         "dogstatsd_addr": (r"(unix://[^\0]+|\S*:(?P<port>[0-9]{1,5}))?", "is neither HOST:PORT nor unix://PATH"),
@@ -182,7 +186,8 @@ def check_look_ups(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def settle_kubernetes(merged: Merged, diagnostics: Diagnostics) -> None:
-    """The processes of an agent may share their settings, so those without the local role accept them silently."""
+    """Validates the ``kubernetes`` block and derives its defaults. The processes of an agent may share their settings, so those without the
+    local role accept them silently."""
     values, origin = merged.values, merged.origin("kubernetes.enabled")
     if text := values["kubernetes.stateful_set"]:
         found = re.fullmatch(r"[a-z0-9-]+/([a-z0-9-]+)", text)
@@ -220,16 +225,17 @@ def check_agentless(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:
-    """The processes of a server may share their settings, so those without the catalog accept them silently."""
+    """Validates the ``backup`` block. The processes of a server may share their settings, so those without the catalog accept them
+    silently."""
     values, origin = merged.values, merged.origin("backup.to")
-    if "backup.keep" in merged.given and "backup.keep_daily" not in merged.given:  # the disk may have room for just this many
+    if "backup.keep" in merged.given and "backup.keep_daily" not in merged.given:  # the disk may have room for only backup.keep backups
         merged.derive("backup.keep_daily", 0, merged.origin("backup.keep"))
     if not any(key.startswith("backup.") for key in merged.given):
         return
     from rostra.common.backup.schedule import NOT_SEALED, bucket_and_prefix
 
     if values["backup.seal_to"] not in ("", NOT_SEALED):
-        from rostra.common.backup.seal import public_key  # only a server that seals pays for it
+        from rostra.common.backup.seal import public_key  # imported late, so that only a server that encrypts backups pays for it
 
         try:
             public_key(values["backup.seal_to"])
@@ -251,7 +257,7 @@ def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def _check_first_election(merged: Merged, expected: int, diagnostics: Diagnostics) -> None:
-    """Warns of a server that neither starts nor joins a cluster by itself. This is known only if gossip runs in this process."""
+    """Warns of a server that neither bootstraps nor joins a cluster automatically. This is known only if gossip runs in this process."""
     ways = ("bootstrap", "bootstrap_expect", "retry_join", "start_join")
     can_start = any(merged.values[path] for path in ways) or diagnostics.is_partial or set(ways) & diagnostics.bad_paths
     if "gossip" in merged.values["roles"] and not can_start:
@@ -302,7 +308,7 @@ def settle_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, 
 
 
 def settle_watches(merged: Merged, diagnostics: Diagnostics) -> tuple[Plan, ...]:
-    """Returns the watches of all sources. Messages count them from 1."""
+    """Returns the watches of all sources. Messages number them from 1."""
     plans = []
     tables = [(one.origin, table) for one in diagnostics.values if one.key.path == "watches" for table in one.value]
     for number, (origin, table) in enumerate(tables, start=1):

@@ -1,7 +1,7 @@
-"""The typed settings of an agent. ``load`` returns them, and the composition builds the roles from them.
+"""The typed settings of an agent. ``load`` returns them, and ``rostra.agent.compose`` builds the roles from them.
 
-Only ``load`` creates settings, so the defaults and their reasons are in one place, the table (``keys``). Durations are in seconds; their
-names end with ``_s``. Settings that the table marks as harmless or refused have their default here.
+Only ``load`` creates settings, so the defaults, their reasons and the description of each setting are all in the table in ``keys``.
+Durations are in seconds; their names end with ``_s``. Settings that the table marks as harmless or refused have their default here.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class Identity(Group, frozen=True):
-    """Identity of the node. The process with the gossip role decides it. In other processes, an empty name, ID or datacenter means: ask
-    gossip."""
+    """Identity of the node. The process with the gossip role decides it. In other processes, an empty name, ID or datacenter is obtained
+    from gossip."""
 
     node_name: str
     node_id: str
@@ -32,7 +32,7 @@ class Identity(Group, frozen=True):
     zone: str
     datacenter: str
     primary_datacenter: str
-    """Where access control is written. Empty: here."""
+    """The datacenter in which ACL records are written, or empty for this one."""
 
 
 class Addresses(Group, frozen=True):
@@ -58,7 +58,7 @@ class Addresses(Group, frozen=True):
 
 
 class Ports(Group, frozen=True):
-    """Ports of the listeners; -1: off. Not every listener can be switched off."""
+    """Ports of the listeners. -1 disables a listener, which not every listener allows."""
 
     dns: int
     dns_tls: int
@@ -71,21 +71,23 @@ class Ports(Group, frozen=True):
     server: int
     admission: int
     unasked: tuple[str, ...]
-    """Those of ``dns``, ``http`` and ``grpc`` that have their default port. If such a port is taken, it opens once it is free."""
+    """The names among ``dns``, ``http`` and ``grpc`` whose port is the default, not a configured one. If such a port is taken, it opens
+    once it is free."""
 
 
 class PublicGrpc(Group, frozen=True):
-    """The public gRPC port, and what it takes over from the HTTP API if no setting mentions it. ``Addresses``, ``Ports`` and ``Tls`` have
-    the rest."""
+    """The public gRPC port, and the restrictions that it inherits from the HTTP API if no setting mentions it. ``Addresses``, ``Ports`` and
+    ``Tls`` have the rest."""
 
     keepalive_interval_s: float
     keepalive_timeout_s: float
     follows_http: bool
     """Whether ``block_endpoints`` and ``allow_write_http_from`` apply to it."""
     refuses_ipv4: bool
-    """Whether it must refuse other machines that call over IPv4. At the address ``::``, gRPC listens on both IP versions."""
+    """Whether the port must refuse IPv4 calls from other machines. This is needed because gRPC listens on both IP versions at the address
+    ``::``."""
     note: str
-    """What differs from the defaults, for the operator; empty: nothing."""
+    """A message for the operator about what differs from the defaults, or empty if nothing does."""
 
 
 class Join(Group, frozen=True):
@@ -94,7 +96,7 @@ class Join(Group, frozen=True):
     retry_join: tuple[str, ...]
     retry_interval_s: float
     retry_max: int
-    """0: no limit."""
+    """The most join attempts; 0 means no limit."""
     retry_join_wan: tuple[str, ...]
     retry_interval_wan_s: float
     retry_max_wan: int
@@ -106,7 +108,7 @@ class Join(Group, frozen=True):
     reconnect_timeout_s: float
     reconnect_timeout_wan_s: float
     advertise_reconnect_timeout_s: float
-    """0: the other members use their own value."""
+    """The reconnect timeout that this node announces to other members. With 0, they use their own value."""
 
 
 class Server(Group, frozen=True):
@@ -116,7 +118,7 @@ class Server(Group, frozen=True):
     bootstrap: bool
     bootstrap_expect: int
     voters_expected: int
-    """How many servers the first election waits for; 1: this server elects itself; 0: it joins an existing cluster."""
+    """How many servers the first election waits for. With 1, this server elects itself; with 0, it joins an existing cluster."""
     data_dir: str
     """Empty if nothing is stored."""
     raft_multiplier: int
@@ -133,13 +135,13 @@ class Server(Group, frozen=True):
 
 
 class Etcd(Group, frozen=True):
-    """Where the log is if it is not in the data directory. ``endpoints`` are HOST:PORT."""
+    """The consensus engine, and the etcd cluster that stores the log if the engine is etcd. ``endpoints`` are HOST:PORT."""
 
     engine: str
     """raft or etcd. With raft, the other settings have no effect."""
     endpoints: tuple[str, ...]
     prefix: str
-    """Ends with a slash. Empty: /rostra/DATACENTER/."""
+    """The key prefix, which ends with a slash. Empty means /rostra/DATACENTER/."""
     ca_file: str
     cert_file: str
     key_file: str
@@ -147,7 +149,7 @@ class Etcd(Group, frozen=True):
     password_file: str
     compact: bool
     first_index: int
-    """0: a server that has a Raft log must not begin another one."""
+    """The first index of a new log. With 0, a server that has a Raft log must not start another one."""
 
     @property
     def is_on(self) -> bool:
@@ -214,7 +216,7 @@ class Containers(Group, frozen=True):
 
 
 class Kubernetes(Group, frozen=True):
-    """Pods in the catalog. An empty ``node`` is the name of this node; an empty ``kubeconfig`` is the service account of the pod."""
+    """Pods in the catalog. An empty ``node`` means this node's name; an empty ``kubeconfig`` means the pod's service account."""
 
     enabled: bool
     node: str
@@ -239,7 +241,7 @@ class ExternalChecks(Group, frozen=True):
 
 
 class Agentless(Group, frozen=True):
-    """Registration through gateway replicas. Replicas use ``client_address``, and servers the limits."""
+    """Registration of applications without an agent, through gateway replicas. Replicas use ``client_address``; servers use the limits."""
 
     client_address: str
     max_instances: int
@@ -295,13 +297,13 @@ class Http(Group, frozen=True):
 
     @property
     def blocked_paths(self) -> tuple[str, ...]:
-        """``block_endpoints``, and the history of the keys that it blocks."""
+        """The paths in ``block_endpoints``, plus the history endpoints of the KV paths among them."""
         keys = (each.removeprefix("/v1/kv/") for each in self.block_endpoints if each.startswith("/v1/kv/"))
         return (*self.block_endpoints, *(f"/v1/kv-history/{key}" for key in keys))
 
 
 class Console(Group, frozen=True):
-    """The web console. ``content_path`` begins and ends with a slash."""
+    """The web console. ``content_path`` starts and ends with a slash."""
 
     enabled: bool
     content_path: str
@@ -325,7 +327,7 @@ class Logs(Group, frozen=True):
 
 
 class Audit(Group, frozen=True):
-    """The audit log. ``mode`` has the permissions of its files. A limit of 0 is none."""
+    """The audit log. ``mode`` has the permissions of its files. A limit of 0 means no limit."""
 
     enabled: bool
     path: str
@@ -336,7 +338,7 @@ class Audit(Group, frozen=True):
 
 
 class Backups(Group, frozen=True):
-    """Scheduled backups. An empty ``to`` switches them off."""
+    """Scheduled backups. An empty ``to`` disables them. ``seal_to`` is the public key that encrypts them."""
 
     to: str
     interval_s: float
@@ -346,7 +348,7 @@ class Backups(Group, frozen=True):
 
 
 class Telemetry(Group, frozen=True):
-    """Metrics. An empty address switches them off."""
+    """Metrics. An empty address disables that output."""
 
     metrics_addr: str
     statsd_address: str
@@ -368,13 +370,13 @@ class TlsSettings(Group, frozen=True):
     tls_min_version: str
     verify_incoming: bool
     tls_cipher_suites: str = ""
-    """As configured: see ``rostra.config.cipher_suites``. Empty: those of the TLS library."""
+    """The list as configured (see ``rostra.config.cipher_suites``), or empty for the TLS library's defaults."""
     verify_server_hostname: bool = False
     """Only for connections between agents: see ``rostra.agent.tls.connector``."""
     renews_itself: bool = False
     """Whether the agent writes the certificate itself (docs/design/admission.md)."""
     client_authorities: str = ""
-    """A further file with authorities, which a server with ``auto_encrypt`` writes itself."""
+    """An additional CA file, which a server with ``auto_encrypt`` writes itself."""
 
     @property
     def is_on(self) -> bool:
@@ -386,12 +388,13 @@ class TlsSettings(Group, frozen=True):
 
 
 class Tls(Group, frozen=True):
-    """``https`` also serves DNS over TLS; ``internal_rpc`` is the server port, role listeners on TCP, and connections to them."""
+    """The TLS settings of all listeners. ``https`` also applies to DNS over TLS. ``internal_rpc`` applies to the server port, role
+    listeners on TCP, and connections to them."""
 
     https: TlsSettings
     grpc: TlsSettings
     internal_rpc: TlsSettings
-    """In a process without these listeners, it may have authorities and no certificate."""
+    """In a process without these listeners, it may have CAs and no certificate."""
     for_checks: bool = False
     server_name: str = ""
 
@@ -402,13 +405,13 @@ class Tls(Group, frozen=True):
 
 
 class Admission(Group, frozen=True):
-    """How this node gets its certificate, gossip key and token (docs/design/admission.md)."""
+    """How this node is admitted to a secure cluster, and gets its certificate, gossip key and token (docs/design/admission.md)."""
 
     init: bool
     init_from: str
-    """A backup."""
+    """The backup from which to start the cluster, or empty."""
     invite: str
-    """Also the content of ``invite_file``."""
+    """The invitation, from ``invite`` or from the content of ``invite_file``."""
     backup_key_file: str
     certificate_lifetime_s: float
     certificate_names: tuple[str, ...]
@@ -420,26 +423,26 @@ class Admission(Group, frozen=True):
     is_on: bool = False
     """Whether the node has its identity from ``-init`` or ``-invite``, or will get it at the start."""
     cluster_file: ClusterFile | None = None
-    """What ``-init-from`` names if that is no backup, until the node is admitted."""
+    """The ``cluster.json`` that ``-init-from`` names, until the node is admitted. None for a backup."""
     first_tokens: FirstTokens | None = None
-    """None unless the node is admitted."""
+    """The cluster's initial tokens. None unless the node is admitted."""
     backup: Saved = NO_BACKUP
-    """The index and time of the backup from which this server has begun the cluster."""
+    """The index and time of the backup from which this server has started the cluster."""
     unknown_authority: bytes = b""
     """The fingerprint in the invitation or ``cluster.json`` of an admitted node, if the node does not know that CA."""
     node_key: bytes = b""
     """The private key of ``node_key_file``, in PEM."""
     is_apart: bool = False
-    """Whether this process has that key, and keeps its own admission files because gossip has another directory."""
+    """Whether this process has ``node_key``, and keeps its own admission files because gossip uses another directory."""
     known_ports: tuple[str, ...] = ()
-    """With that key: the admission ports that the invitation or ``cluster.json`` names."""
+    """With ``node_key``, the admission ports that the invitation or ``cluster.json`` names."""
 
     def __repr__(self) -> str:
         return f"Admission(is_on={self.is_on})"
 
 
 class AclTokens(Group, frozen=True):
-    """Secrets of the agent's tokens; empty: not set. Its text never shows them."""
+    """The secrets of the agent's tokens; an empty one is not set. The ``repr`` never shows them."""
 
     initial_management: str = ""
     default: str = ""
@@ -460,15 +463,15 @@ class Acl(Group, frozen=True):
     default_policy: str
     down_policy: str
     key_list_policy: bool
-    """Whether listing keys needs the right ``list``."""
+    """Whether listing keys needs the permission ``list``."""
     report_only: bool
-    """Nothing is refused; what would be refused is logged."""
+    """Whether ACLs run in report mode: nothing is refused, and what would be refused is logged."""
     token_persistence: bool
     tokens: AclTokens
     token_replication: bool = False
     """Whether a secondary datacenter has copies of the primary one's tokens."""
     require_https_for_jwks: bool = False
-    """Whether the keys of auth methods must not come by plain HTTP from other machines."""
+    """Whether the keys of auth methods must not be fetched by plain HTTP from other machines."""
 
 
 class Roles(Group, frozen=True):
@@ -483,11 +486,11 @@ class Roles(Group, frozen=True):
     catalog_by_gossip: bool
     """Whether the catalogs are those of the servers in the gossip member list. ``catalog`` is then empty."""
     grpc_addr: str
-    """TCP address of the role listener; empty: only the socket in the data directory, if there is one."""
+    """The TCP address of the listener for other roles. If empty, there is only the socket in the data directory, if any."""
     full_gateway: bool
     observer: bool
     servers: tuple[str, ...]
-    """Where a replica looks for servers: addresses or names, each with or without the server port."""
+    """The servers of a replica: addresses or names, each with or without the server port."""
     may_lack_local: bool
     """Whether the role local neither runs in this process nor has a configured address."""
     spans_hosts: bool
@@ -544,7 +547,7 @@ class Settings(Group, frozen=True):
 
     @property
     def writes_admission_files(self) -> bool:
-        """Whether this process of a node writes them. Otherwise it follows the one with gossip."""
+        """Whether this process writes the node's admission files. Otherwise it reads those that the process with gossip writes."""
         return "gossip" in self.roles.run or self.admission.is_apart or self.roles.is_replica
 
     @property
@@ -554,5 +557,5 @@ class Settings(Group, frozen=True):
 
     @property
     def first_index(self) -> int:
-        """The configured first index of the engine in use; 0: none."""
+        """The configured first index of the engine in use, or 0 if there is none."""
         return self.etcd.first_index if self.etcd.is_on else self.server.raft_first_index

@@ -1,6 +1,7 @@
-"""Rules for the ``tls`` block. Each section inherits from ``tls.defaults`` and from the keys that Consul had before 1.12.
+"""Validates the ``tls`` block, and derives the effective values of its sections ``https``, ``grpc`` and ``internal_rpc``. Each section
+inherits from ``tls.defaults`` and from the top-level keys that Consul had before 1.12.
 
-This module opens no files: ``rostra.agent.tls`` checks the certificates at the start.
+This module opens no files: ``rostra.agent.tls`` checks the certificates at startup.
 """
 
 from __future__ import annotations
@@ -31,8 +32,8 @@ RENEWS_ITSELF: Final = f"tls.{AGENTS}.renews_itself"
 
 
 def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool) -> None:
-    """Decides the effective values of every section. ``renews_itself``: the node gets its certificate from the cluster. Must run after
-    ``settle_addresses``."""
+    """Decides the effective values of every section. ``renews_itself`` is whether the node gets its certificate from the cluster. Must run
+    after ``settle_addresses``."""
     if renews_itself:
         _lend_certificate(merged)
     elif merged.values["tls.grpc.use_auto_cert"]:
@@ -42,7 +43,8 @@ def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool)
         _inherit(merged, section)
         _check_files(merged, section, diagnostics)
         _settle_protocol(merged, section, diagnostics)
-    if diagnostics.bad_paths.isdisjoint(("auto_encrypt.tls", "auto_config.enabled")):  # their refusal says what is missing
+    # the error for these settings already says what is missing
+    if diagnostics.bad_paths.isdisjoint(("auto_encrypt.tls", "auto_config.enabled")):
         _settle_agents(merged, diagnostics)
     _settle_older_keys(merged, diagnostics)
     for section in ("https", "grpc"):
@@ -52,7 +54,7 @@ def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool)
 
 
 def _lend_certificate(merged: Merged) -> None:
-    """Gives the node's certificate to each port for programs that asks for TLS and has no certificate."""
+    """Gives the node's certificate to each client-facing port that requests TLS and has no certificate of its own."""
     values = merged.values
     asks = {"https": values["ports.https"] > 0 or values["ports.dns_tls"] > 0, "grpc": values["tls.grpc.use_auto_cert"]}
     for section in asks:
@@ -75,7 +77,7 @@ def _inherit(merged: Merged, section: str) -> None:
         if source:
             merged.derive(path, merged.values[source], merged.origins[source])
     if f"tls.{section}.cert_file" in merged.given and not merged.values[f"tls.{section}.cert_file"]:
-        # An explicitly empty certificate means no TLS for this listener, whatever the defaults are. A demand keeps the authorities.
+        # An explicitly empty certificate means no TLS for this listener, whatever the defaults are. A verify_* setting keeps the CAs.
         keeps_authorities = section == AGENTS and _demands(merged, section)
         _clear(merged, section, ("key_file",) if keeps_authorities else FILES, merged.origins[f"tls.{section}.cert_file"])
 
@@ -86,7 +88,7 @@ def _clear(merged: Merged, section: str, names: Sequence[str], origin: str) -> N
 
 
 def _demands(merged: Merged, section: str) -> list[str]:
-    """Returns the paths with which a source asks this section to verify something."""
+    """Returns the paths of the ``verify_*`` settings that are enabled for this section."""
     return [source for name in DEMANDS if (source := _source(merged, section, name)) and merged.values[source]]
 
 
@@ -111,7 +113,7 @@ def _check_files(merged: Merged, section: str, diagnostics: Diagnostics) -> None
 
 
 def _settle_protocol(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
-    """Decides the oldest version, and checks the cipher suites."""
+    """Decides the minimum TLS version, and checks the cipher suites."""
     path = f"tls.{section}.tls_min_version"
     version = OLDER_VERSIONS.get(merged.values[path], merged.values[path])
     if version in ("tlsv1_0", "tlsv1_1"):
@@ -126,7 +128,8 @@ def _settle_protocol(merged: Merged, section: str, diagnostics: Diagnostics) -> 
 
 
 def _settle_agents(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Decides between mutual TLS, TLS to the servers only, and plaintext. A demand for TLS never leads to plaintext."""
+    """Chooses between mutual TLS, server-only TLS and plaintext for connections between agents. A ``verify_*`` setting never results in
+    plaintext."""
     values, demands = merged.values, _demands(merged, AGENTS)
     has_certificate, has_authority = bool(values["tls.internal_rpc.cert_file"]), _has_authority(merged, AGENTS)
     has_listener = _has_listener_for_agents(merged)
@@ -166,7 +169,8 @@ def _settle_older_keys(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def _check_clients(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
-    """Reports a check of clients that cannot be made. Without a certificate, HTTPS stays closed, but the gRPC port would be plaintext."""
+    """Reports ``verify_incoming`` for a section that cannot verify clients. Without a certificate, HTTPS stays closed, but the gRPC port
+    would be plaintext."""
     source = _source(merged, section, "verify_incoming")
     if not source or not merged.values[source]:
         return

@@ -1,6 +1,6 @@
 """Checks one value and converts it to the type in ``Settings``: from text (flags, variables) or from a document (JSON, HCL).
 
-Documents are strict, as in Consul: ``"3"`` is not a number there. All functions raise ``ValueError`` with the mistake and the correct form;
+Documents are strict, as in Consul: ``"3"`` is not a number there. All functions raise ``ValueError`` with the error and the correct form;
 the caller adds the source of the value.
 """
 
@@ -45,7 +45,7 @@ def _shown_character(character: str) -> str:
 
 def described(value: object, expected: str = "a table") -> str:
     """Describes a value of a document for a message: a table or a list by its type, a scalar by its value. A string in place of a table or
-    a list is not quoted, because it may be the secret that belongs into it."""
+    a list is not quoted, because it may be a secret that belongs inside it."""
     match value:
         case str() if expected.startswith(("a table", "a list")):
             return "a string"
@@ -102,7 +102,8 @@ def from_text(key: Key, text: str) -> Value:
 def list_from_text(key: Key, text: str) -> Value:
     """Converts the value of a variable. Unlike in ``from_text``, lists and maps are complete, with commas between their items."""
     parts = [part.strip() for part in text.split(",") if part.strip()]
-    if key.kind is Kind.HOSTS and (found := re.search(r"(^|,)\s*[\w.-]+\s*=", text)):  # a look-up takes the rest, with its commas
+    # an exec= or provider= entry takes the rest, with its commas
+    if key.kind is Kind.HOSTS and (found := re.search(r"(^|,)\s*[\w.-]+\s*=", text)):
         parts = [*text[: found.start()].split(","), text[found.end(1) :]]
     if key.kind in (Kind.STRINGS, Kind.HOSTS, Kind.NETWORKS):
         return marked_as_typed(_check(key, parts))
@@ -112,7 +113,8 @@ def list_from_text(key: Key, text: str) -> Value:
 
 
 def marked_as_typed(value: Value) -> Value:
-    """Marks the look-ups in a list, so that their commands get the bytes of the flag or the variable."""
+    """Marks the ``exec=`` and ``provider=`` entries of a list as typed, so that their commands get the original bytes of the flag or the
+    variable."""
     for item in value if isinstance(value, tuple) else ():
         if isinstance(item, LookUp):
             item.is_typed = True
@@ -123,11 +125,11 @@ def from_document(key: Key, value: Any) -> Value:
     """Converts a value from JSON or HCL: str, int, float, bool, None, list or dict."""
     kind = key.kind
     if kind in (Kind.TABLE, Kind.MAP, Kind.DURATIONS) and isinstance(value, list) and all(isinstance(item, dict) for item in value):
-        value = {name: inner for item in value for name, inner in item.items()}  # programs that convert HCL to JSON write blocks so
+        value = {name: inner for item in value for name, inner in item.items()}  # HCL-to-JSON converters write blocks that way
     if kind is Kind.LIST and isinstance(value, dict):
         value = [value] if value else []  # a block is an entry of the list
     if kind in (Kind.INT, Kind.PORT) and isinstance(value, float) and value.is_integer():
-        value = int(value)  # some programs have only one number type and write 80.0
+        value = int(value)  # some tools have only one number type and write 80.0
     if key.path.endswith(".tls_ecdh_curves") and isinstance(value, list):
         value = ",".join(map(str, value))  # version 0.9 expected a list
     if kind is Kind.TABLE:
@@ -178,7 +180,7 @@ def _expect(value: Any, holds: bool, what: str) -> Any:
 
 
 def _expect_strings(items: Iterable[tuple[object, object]]) -> None:
-    """``items`` are the entries of a table, or of a list with their numbers."""
+    """Raises ``ValueError`` unless every value is a string. ``items`` are the entries of a table, or the numbered items of a list."""
     for place, item in items:
         if not isinstance(item, str):
             quotes = "" if isinstance(item, dict | list) else f': write "{shown(item)}"'

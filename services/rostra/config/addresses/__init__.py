@@ -1,6 +1,6 @@
 """Finds addresses of this machine for the settings.
 
 ``templates``   reads address templates
-``interfaces``  their functions
+``interfaces``  the functions that templates can call
 ``machine``     the addresses of this machine
 """

@@ -1,4 +1,4 @@
-"""Functions of address templates, as in the documentation of go-sockaddr's template package
+"""The functions that address templates can call, as in the documentation of go-sockaddr's template package
 (https://pkg.go.dev/github.com/hashicorp/go-sockaddr/template), with the results of Consul 1.8.7.
 
 Differences: the sort is stable, ``exclude`` with several networks leaves out all of them, the flag ``down`` selects interfaces that are
@@ -92,7 +92,7 @@ _RFCS: Final[Mapping[str, Sequence[str]]] = {
 }  # fmt: skip
 """The special networks of each RFC."""
 _TEST_NETWORKS: Final = (*_RFCS["5737"], *_RFCS["2544"])
-"""All that Consul selects for RFC 5735. ``include`` returns them first, so that both choose the same address."""
+"""The only networks that Consul selects for RFC 5735. ``include`` returns them first, so that rostra and Consul choose the same address."""
 
 _FLAGS: Final[Mapping[str, Callable[[Candidate], bool]]] = {
     "broadcast": lambda one: bool(one.flags & IFF_BROADCAST),
@@ -149,7 +149,8 @@ def functions_of(machine: Machine) -> Mapping[str, Callable[..., object]]:
     reason."""
     names = dict.fromkeys(one.interface for one in machine.addresses)
     positions = {name: position for position, name in enumerate(names)}
-    # Linux lists IPv6 addresses by a hash that changes at each boot. Routable ones keep that order, so that an upgrade moves no node.
+    # Linux lists IPv6 addresses by a hash that changes at each boot. Routable ones keep that order, so that an upgrade changes no node's
+    # address.
     ordered = sorted(machine.addresses, key=lambda one: (positions[one.interface], ":" in one.address and is_local(one.address)))
     everything = tuple(
         Candidate(

@@ -93,10 +93,11 @@ def needs_zone(address: str) -> bool:
 
 
 def first_usable(addresses: Iterable[str]) -> str:
-    """Returns the address that stands for an interface, or an empty string if it has none yet.
+    """Returns the address that represents an interface, or an empty string if it has none yet.
 
-    An address such as 169.254.1.1 is the last resort. 127.0.0.1 keeps its place, because a listener on ``lo`` must not move to an address
-    that other machines can reach."""
+    An address such as 169.254.1.1 is the last resort. 127.0.0.1 is not skipped, because a listener on ``lo`` must not move to an address
+    that other machines can reach.
+    """
     usable = [address for address in addresses if not needs_zone(address)]
     for address in usable:
         if is_routable(address) or ip_address(address).is_loopback:

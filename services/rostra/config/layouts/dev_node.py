@@ -1,4 +1,5 @@
-"""Defaults with which ``rostra ROLE -dev`` finds the other roles of its node (docs/reference/processes.md#development-mode)."""
+"""The defaults with which a single role, started as ``rostra ROLE -dev``, finds the other roles of its node
+(docs/reference/processes.md#development-mode)."""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ from rostra.config.rules import has_room_for_sockets
 DEV_PORTS: Final = {"gossip": 8511, "consensus": 8512, "catalog": 8513, "dns": 8514}
 """The default gRPC port of each service. The gateway has ``ports.grpc``."""
 ACL_MARKER: Final = "acl-enabled"
-"""This file exists once any process of the node has enforced ACLs."""
+"""The name of a marker file that exists once any process of the node has enforced ACLs."""
 
 
 def settle_dev_node(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> tuple[str, str]:
@@ -28,7 +29,7 @@ def settle_dev_node(merged: Merged, role: str | None, diagnostics: Diagnostics, 
         merged.derive("roles", ("gateway", "local"), DEV)
     if (
         role in ("consensus", "catalog") and "log_level" not in merged.given
-    ):  # debug lines about retries would bury what the process waits for
+    ):  # debug lines about retries would hide what the process is waiting for
         merged.derive("log_level", "info", DEV)
     bind = merged.values["bind_addr"]
     host = bind if re.fullmatch(r"127(\.[0-9]+){3}", bind) else "127.0.0.1"

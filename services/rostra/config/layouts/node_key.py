@@ -1,4 +1,7 @@
-"""Rules for ``-node-key-file``, with which a secure server runs on several hosts (docs/design/admission.md#a-server-on-several-hosts)."""
+"""Validates ``-node-key-file``, and derives the node's identity from that key (docs/design/admission.md#a-server-on-several-hosts).
+
+The key lets the roles of one secure server run on several hosts. Every process gets the same key, so they need no shared data directory.
+"""
 
 from __future__ import annotations
 
@@ -21,16 +24,17 @@ PATH: Final = "node_key_file"
 
 
 def on_tcp(addresses: Sequence[str]) -> list[str]:
-    """The addresses that are no unix sockets."""
+    """Returns the addresses that are not unix sockets."""
     return [each for each in addresses if not each.startswith(UNIX)]
 
 
 def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics, *, spans_hosts: bool) -> Admitted:
-    """Reads the key, and derives the node ID. Must run after ``settle_roles``. A data directory that has the key needs no file."""
+    """Reads the key, and derives the node ID. Must run after ``settle_roles``. The file is not needed if the data directory already has the
+    key."""
     values, credentials = merged.values, admitted.credentials
     if not (values[PATH] or (credentials is not None and credentials.shares_key)):
         return admitted
-    from rostra.common.admission.node_key import node_id_of  # only such a server pays for it
+    from rostra.common.admission.node_key import node_id_of  # imported late, so that only such a server pays for it
 
     origin = merged.origin(PATH if values[PATH] else "data_dir")
     try:
@@ -49,7 +53,7 @@ def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics
         "join.retry_join": credentials.servers if credentials is not None else (),  # the hosts of the invitation may run no gossip
     }
     founds = admitted.founds
-    if "consensus" not in values["roles"]:  # gossip must know that it is the only server, also after it has lost its directory
+    if "consensus" not in values["roles"]:  # gossip must know that it is the only server, even after it has lost its directory
         founds = founds or values["bootstrap_expect"]
     return admitted._replace(extra={**admitted.extra, **extra}, founds=founds)
 
@@ -101,7 +105,7 @@ def _key(file: str, directory: AdmissionDirectory, credentials: NodeCredentials 
 
 
 def _stored_key(directory: AdmissionDirectory) -> bytes | None:
-    """None if the file is missing or corrupt. The start then writes it again."""
+    """Returns the key in the data directory, or None if its file is missing or corrupt. The file is then written again at startup."""
     from rostra.common.admission.node_key import read_node_key
 
     try:

@@ -1,4 +1,5 @@
-"""Lets the five services start from one configuration, of which each takes its own part (docs/guides/operate/processes.md)."""
+"""Lets a server's five services (gossip, consensus, catalog, dns, gateway) start as separate processes from one shared configuration, of
+which each uses its own part (docs/guides/operate/processes.md)."""
 
 from __future__ import annotations
 
@@ -15,7 +16,7 @@ LOCAL_IN_GATEWAY: Final = "with full_gateway, rostra gateway runs local: unset i
 
 
 def imply_server(merged: Merged, role: str | None) -> None:
-    """Makes a single service part of a server if it has a bootstrap setting."""
+    """Sets ``server`` for a single service that has a bootstrap setting."""
     for path in ("bootstrap", "bootstrap_expect"):
         if role is not None and merged.values[path] and "server" not in merged.given and not merged.values["servers"]:
             merged.derive("server", True, merged.origins[path])
@@ -29,7 +30,7 @@ def is_shared(merged: Merged, role: str) -> bool:
 
 
 def settle_shared(merged: Merged, role: str | None, diagnostics: Diagnostics) -> bool:
-    """Completes addresses without a port, and drops the service's own address. Must run after ``settle_roles``.
+    """Adds the default port to addresses that have none, and drops the service's own address. Must run after ``settle_roles``.
 
     Returns whether the configuration is shared between hosts: it ``is_shared``, and has a TCP address for gossip. Other
     configurations get no inferred defaults, because they may forward ports or share a directory."""

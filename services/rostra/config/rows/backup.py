@@ -1,4 +1,4 @@
-"""Rows for scheduled backups."""
+"""The settings for scheduled backups, as rows of the settings table. ``rostra.config.key.Key`` explains the columns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The fields of services and checks in configuration files. The local role gets them as plain dictionaries with these names."""
+"""The fields of services and checks in configuration files. Each is a ``Key`` row, like a setting. The local role gets them as plain
+dictionaries with these names."""
 
 from __future__ import annotations
 
@@ -37,8 +38,8 @@ SERVICE = (
 )  # fmt: skip
 
 CHECK_KIND_FIELDS = {kind.field.removesuffix("_s"): kind for kind in CHECK_KINDS}
-"""Kinds of checks by the field that selects them. A check has exactly one kind. A Docker check has ``args`` too; an alias may have both
-fields."""
+"""The kinds of checks, by the field that selects them. A check has exactly one kind. A Docker check has ``args`` too, and an alias check
+may have both alias fields."""
 
 CHECK = (
     Key(WORKS, "check.id", STRING, "", "ID on this node; by default the name, or derived from the service."),

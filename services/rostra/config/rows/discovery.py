@@ -1,4 +1,7 @@
-"""Rows for services and checks in files, DNS, and queries."""
+"""The settings for service discovery (services, checks, containers, pods), DNS and blocking queries, as rows of the settings table.
+
+``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Rows for the identity of the node, its addresses and ports."""
+"""The settings for the node's identity, addresses and ports, as rows of the settings table.
+
+``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect.
+"""
 
 from __future__ import annotations
 

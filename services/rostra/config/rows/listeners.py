@@ -1,4 +1,8 @@
-"""Rows for limits, HTTP and the web console, and for the mesh, which this version does not have."""
+"""The settings for limits, HTTP, the web console and Consul's service mesh (which rostra lacks), as rows of the settings table.
+
+``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect, and ``REFUSED`` one
+that prevents the start.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Rows for settings that only rostra has (roles and their listeners, admission), and for the sources of settings."""
+"""The settings that only rostra has (roles, admission to a secure cluster, the etcd backend), and the flags that select configuration
+sources.
+
+Each is a row of the settings table; ``rostra.config.key.Key`` explains the columns.
+"""
 
 from __future__ import annotations
 

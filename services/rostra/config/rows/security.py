@@ -1,4 +1,7 @@
-"""Rows for access control and TLS. A setting that does not work is refused only if ignoring it would open something."""
+"""The settings for access control and TLS, as rows of the settings table. ``rostra.config.key.Key`` explains the columns.
+
+An unsupported setting is ``REFUSED`` only if ignoring it would weaken security. Otherwise it is ``HARMLESS``: accepted without effect.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ def _token(name: str, about: str, *, reloadable: bool = True) -> Key:
 
 
 def _old(path: str, new: str, kind: Kind, default: Value, *, choices: tuple[str, ...] = ()) -> Key:
-    """A name from before Consul 1.4 or 1.11."""
+    """Returns the row for a deprecated name from before Consul 1.4 or 1.11."""
     reloadable = new.startswith("acl.tokens.") and new != "acl.tokens.initial_management"
     return Key(WORKS, path, kind, default, "Old name.", deprecated=new, secret=kind is Kind.SECRET, choices=choices, reloadable=reloadable)
 
@@ -39,7 +42,7 @@ OLD_NAMES: Mapping[str, str] = {
     "acl_enable_key_list_policy": "acl.enable_key_list_policy",
     "enable_acl_replication": "acl.enable_token_replication",
 }
-"""The settings that have old names. Where several names of one setting are given, the new one decides, then the first here."""
+"""Maps old names to current ones. If several names of one setting are given, the current name wins, and then the first in this table."""
 
 ACL = (
     Key(WORKS, "acl.enabled", BOOL, False, "Enable access control (ACLs): requests need a token that permits them.", field="acl.enabled"),

@@ -1,4 +1,8 @@
-"""Rows for joining and leaving, servers and their log, and gossip."""
+"""The settings for joining and leaving, servers and their Raft log, and gossip, as rows of the settings table.
+
+``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect, and ``REFUSED`` one
+that prevents the start.
+"""
 
 from __future__ import annotations
 
@@ -108,7 +112,7 @@ SERVER = (
 
 
 def _timing(pool: str, *, interval: float, nodes: int, probe: float, timeout: float, suspicion: int) -> tuple[Key, ...]:
-    """Returns the rows for the timing of one pool, after SWIM and Lifeguard. With ``-dev``, failures are detected much faster."""
+    """Returns the rows for the timing of one pool, as defined by SWIM and Lifeguard. With ``-dev``, failures are detected much faster."""
     group, field = f"gossip_{pool}", f"gossip.{pool}"
     return (
         Key(WORKS, f"{group}.gossip_interval", DURATION, interval, "Gossip interval.", field=f"{field}.gossip_interval_s",

@@ -1,4 +1,7 @@
-"""Rows for metrics and logs."""
+"""The settings for metrics, logs and the audit log, as rows of the settings table.
+
+``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect.
+"""
 
 from __future__ import annotations
 
