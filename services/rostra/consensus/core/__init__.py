@@ -9,11 +9,11 @@
 ``configuration``  the cluster membership and its history
 ``retention``      how large the log may grow, and how much of it stays after a snapshot
 ``progress``       a leader's knowledge of one peer
-``pacing``         how long a leader keeps back what nobody waits for
+``pacing``         how long a leader delays messages that no request waits for
 ``quorum``         calculations with majorities
 ``lease``          the leader lease
-``grants``         read grants: followers answer default reads without asking the leader
+``grants``         read grants: followers serve default reads without contacting the leader
 ``read_index``     reads that wait for proof of leadership
-``ready``          the effects that the core asks of the driver, and its limits
+``ready``          the effects that the driver must perform, and its limits
 ``events``         events for logs and metrics
 """

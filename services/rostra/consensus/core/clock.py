@@ -1,7 +1,8 @@
-"""The two times of the log (docs/design/consensus.md#time), and the comparison of the servers' wall clocks.
+"""The timestamps of log entries (docs/design/consensus.md#time), and the comparison of the servers' wall clocks.
 
-The *time* of an entry is a stopwatch: that of the entry before it, plus what has passed since by a monotonic clock. Only a new log takes
-it from the wall clock. The *date* is the leader's wall clock. A no-op states it, and it runs on with the time until the next no-op.
+The log has two notions of time. An entry's *time* works like a stopwatch: it is the time of the previous entry, plus what has elapsed since
+on a monotonic clock. Only a new log takes it from the wall clock. The *date* is the leader's wall clock. A no-op entry records the date,
+which then advances with the time until the next no-op.
 """
 
 from __future__ import annotations
@@ -11,31 +12,31 @@ from typing import Final
 from rostra.consensus.core.model import PeerId
 
 STEP_NS: Final = 10**9
-"""A wall clock that has moved this far against the time of the log was set."""
+"""A wall clock that has shifted by this much relative to the log's time is considered to have been set."""
 COMPARE_S: Final = 1.0
 FRESH_S: Final = 3.0
-"""What a peer said about its clock counts for this long."""
+"""How long a peer's clock reading stays valid."""
 
 
 class LogClock:
-    """The time for the next entry. It never runs ahead of real time, so no duration ends early: what this server has not seen pass, such
-    as the time in which it was down, is left out."""
+    """The source of the time for new entries. It never runs ahead of real time, so no duration expires early: time that this server has not
+    observed, such as its own downtime, is left out."""
 
     def __init__(self, time_ns: int, now: float) -> None:
         self._time_ns, self._at = time_ns, now
         self._date_lead_ns: int | None = None
 
     def set(self, time_ns: int, now: float) -> None:
-        """Continues from the last entry of the log. Call it for entries of other servers only: the way of an own entry into the log
-        takes time, which would be lost."""
+        """Continues from the time of the log's last entry. Call it only for entries from other servers: appending an own entry takes time,
+        which would be lost."""
         self._time_ns, self._at = time_ns, now
 
     def time_ns(self, now: float) -> int:
-        """The time of an entry that is made ``now``."""
+        """Returns the time for an entry that is created ``now``."""
         return self._time_ns + max(0, round((now - self._at) * 1e9))
 
     def state_date(self, wall_ns: int, now: float) -> int:
-        """Returns the time for a no-op that states the date ``wall_ns``."""
+        """Returns the time for a no-op that records the date ``wall_ns``."""
         if not self._time_ns:
             self.set(wall_ns, now)
         time_ns = self.time_ns(now)
@@ -43,7 +44,7 @@ class LogClock:
         return time_ns
 
     def forget_date(self) -> None:
-        """The last no-op may not be in the log."""
+        """Forgets the recorded date, because the last no-op may not be in the log."""
         self._date_lead_ns = None
 
     def needs_date(self, wall_ns: int, now: float) -> bool:
@@ -52,10 +53,12 @@ class LogClock:
 
 
 class WallClocks:
-    """This server's wall clock, and how it compares with the others'. The leader tells the followers the median of all clocks, so only a
-    server whose clock is the odd one finds a difference.
+    """This server's wall clock, and how it compares with those of the other servers.
 
-    ``wall_ns`` is 0 until the first ``read``. ``lead_s``: how far it is ahead of the servers' clock; None: unknown.
+    Followers report their clocks to the leader, which sends back the median. So only a server whose clock is the outlier finds a
+    difference.
+
+    ``wall_ns`` is 0 until the first ``read``. ``lead_s`` is how far this clock is ahead of the median, or None if that is unknown.
     """
 
     def __init__(self) -> None:
@@ -66,20 +69,20 @@ class WallClocks:
 
     @property
     def own_ms(self) -> int:
-        """What a follower tells."""
+        """This server's wall clock, which a follower reports to the leader."""
         return max(0, self.wall_ns // 10**6)
 
     @property
     def agreed_ms(self) -> int:
-        """What the leader tells."""
+        """The median clock, which the leader sends to the followers."""
         return max(0, self.own_ms - round((self.lead_s or 0.0) * 1000))
 
     def heard(self, peer: PeerId, clock_ms: int, now: float) -> None:
-        """Takes the clock in a message. 0: the peer's version does not tell it."""
+        """Records the clock in a peer's message. 0 means that the peer's version does not send its clock."""
         self._heard[peer] = (self.wall_ns / 1e9 - clock_ms / 1e3 if clock_ms else 0.0, now)
 
     def read(self, wall_ns: int, now: float, leader: PeerId | None, *, leads: bool) -> None:
-        """Takes the present wall clock."""
+        """Records the current wall clock, and updates ``lead_s`` once every ``COMPARE_S``."""
         self.wall_ns = wall_ns
         if now < self._compare_at:
             return

@@ -14,7 +14,8 @@ from rostra.errors import BadRequest, Conflict, NotFound, Unsupported
 class Configuration(msgspec.Struct, frozen=True, dict=True):
     """The members, in order of ID. A change creates a new configuration. Successive configurations differ by at most one voter.
 
-    ``level``: the highest level of commands that the log may hold from here on (docs/design/versions.md). It never decreases.
+    ``level`` is the highest command level (the version of the command set) that the log may hold from here on (docs/design/versions.md). It
+    never decreases.
     """
 
     cluster_id: str = ""
@@ -69,7 +70,7 @@ class Configuration(msgspec.Struct, frozen=True, dict=True):
             )
 
     def encode(self) -> bytes:
-        """The data of a configuration entry."""
+        """Returns the data of a configuration entry."""
         return _ENCODER.encode(self)
 
     def _replace(self, member: Member) -> Configuration:
@@ -97,7 +98,7 @@ def check_configuration(data: bytes) -> None:
 
 
 class ConfigurationHistory:
-    """Every configuration in the log, and the last one before the log begins. A server uses the latest configuration in its log, committed
+    """Every configuration in the log, and the last one before the log starts. A server uses the latest configuration in its log, committed
     or not (thesis section 4.1). It must return to the previous one if that entry is replaced."""
 
     def __init__(self) -> None:
@@ -109,13 +110,13 @@ class ConfigurationHistory:
         self._configurations = [self.latest]
 
     def at(self, index: int) -> tuple[int, Configuration]:
-        """The configuration in force just after ``index``, and its own index."""
+        """Returns the configuration in force just after ``index``, and its own index."""
         position = bisect_right(self._indexes, index) - 1
         assert position >= 0, f"the configuration at {index} is older than what is kept"
         return self._indexes[position], self._configurations[position]
 
     def append(self, index: int, configuration: Configuration) -> None:
-        """A configuration entry was appended."""
+        """Records a configuration entry that was appended to the log."""
         assert index > self.latest_index
         self._indexes.append(index)
         self._configurations.append(configuration)
@@ -138,7 +139,7 @@ class ConfigurationHistory:
         del self._configurations[:position]
 
     def restore(self, index: int, configuration: Configuration) -> None:
-        """A snapshot with this configuration has replaced the log."""
+        """Resets the history after a snapshot with this configuration has replaced the log."""
         self._indexes = [index]
         self._configurations = [configuration]
         self.latest_index, self.latest = index, configuration

@@ -1,4 +1,4 @@
-"""Events of the core, which the driver logs and counts. No event asks the driver for an action."""
+"""The events that the Raft core emits. Its driver only logs and counts them; no event requires an action."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import PeerId
 
 CUT_OFF: Final = "no quorum answered within the lease timeout"
-"""The reason for which a leader steps down if its followers no longer answer."""
+"""The reason for which a leader steps down if its followers no longer respond."""
 
 
 class ConfigurationFound(Struct, frozen=True):
@@ -29,21 +29,21 @@ class BecameFollower(Struct, frozen=True):
 
 
 class HeartbeatTimedOut(Struct, frozen=True):
-    """No message from a leader arrived within the randomised heartbeat timeout: an election begins."""
+    """No message from a leader arrived within the randomised heartbeat timeout: an election starts."""
 
     last_leader: PeerId | None
     term: int
 
 
 class AskedToStand(Struct, frozen=True):
-    """The leader transfers leadership to this server, which starts an election at once."""
+    """The leader transfers leadership to this server, which starts an election immediately."""
 
     leader: PeerId
     term: int
 
 
 class BecameCandidate(Struct, frozen=True):
-    """This server entered candidate state. With ``pre_vote`` it only asks whether it would win an election in ``term``."""
+    """This server entered candidate state. With ``pre_vote`` it only checks whether it would win an election in ``term``."""
 
     term: int
     pre_vote: bool
@@ -83,7 +83,7 @@ class BecameLeader(Struct, frozen=True):
 
 
 class TermConfirmed(Struct, frozen=True):
-    """The no-op of this leader is committed. From now on it can answer reads and change the membership."""
+    """The no-op of this leader is committed. From now on it can serve reads and change the membership."""
 
     term: int
     index: int
@@ -125,14 +125,14 @@ class LogTruncated(Struct, frozen=True):
 
 
 class SnapshotRestored(Struct, frozen=True):
-    """A snapshot of the leader replaced the log, which now begins after it."""
+    """A snapshot of the leader replaced the log, which now starts after it."""
 
     index: int
     term: int
 
 
 class TransferStarted(Struct, frozen=True):
-    """A leadership transfer began."""
+    """A leadership transfer started."""
 
     target: PeerId
     term: int

@@ -1,15 +1,17 @@
-"""Read grants: a follower answers default reads by itself for a short time (after quorum leases, Moraru et al., 2014).
+"""Read grants: short leases with which a follower serves default reads locally (after quorum leases, Moraru et al., 2014).
 
 While a grant may be in force, the leader commits nothing that the follower has not acknowledged. So the follower's disk has every entry
-that any client or reader was told of, and the follower can answer a read without a message. Four rules make this safe:
+that any client or reader has seen, and the follower can serve a read without a message. Four rules make this safe:
 
 - *The follower stops first.* It counts the grant from the time of its own request, by its own clock. The leader counts from the later time
   at which the request arrived, and longer by ``CLOCK_RATE_MARGIN``.
-- *No grant outlasts the leader's lease* as it was known when the grant was given. So no other server can be elected before the grant ends.
-  A leader that steps down grants no vote before that time either.
-- *Each append states the grant in full.* An append without a grant ends it, and the response shows that it has ended.
-- *No grant spans a transfer of the leadership or a change of the membership.* A transfer waits until all grants have ended. An append with
-  a change states no grant, so the change is committed only when no follower has one.
+- *No grant outlasts the leader's lease* as it was known when the grant was given. So no other server can be elected before the grant
+  expires. A leader that steps down grants no vote before that time either.
+- *Each append states the grant in full.* An append without a grant revokes it, and the response confirms the revocation.
+- *No grant spans a leadership transfer or a membership change.* A transfer waits until no grant is in force. An append with a change states
+  no grant, so the change is committed only when no follower has one.
+
+A *round* is a number that the leader increments each time it sends appends; responses echo it.
 """
 
 from __future__ import annotations
@@ -26,27 +28,27 @@ from rostra.consensus.core.model import PeerId
 from rostra.consensus.core.progress import Progress
 
 PATIENCE_S: Final = 0.1
-"""A follower that holds back an entry for longer than this loses its grant."""
+"""A follower that delays the commit of an entry for longer than this loses its grant."""
 REFUSAL_S: Final = 10.0
-"""It gets no other one for this time."""
+"""How long such a follower then gets no new grant."""
 MEASURED_S: Final = 0.5
 """The time over which a follower counts its reads."""
 KEPT_SHARE: Final = 0.4
-"""A follower keeps asking for grants until its reads fall below this part of the rate at which it began to ask."""
+"""A follower keeps requesting grants until its read rate falls below this fraction of the rate at which it starts to request them."""
 
 
 class _Given(Struct):
-    """What the leader knows of one follower. Times with ``_at`` are by the leader's clock, ``requested`` is by the follower's."""
+    """The leader's record of one follower's grant. Times with ``_at`` are by the leader's clock; ``requested`` is by the follower's."""
 
     requested: float = 0.0
     requested_at: float = -math.inf
     grant: ReadGrant | None = None
     ends_at: float = -math.inf
     ended_by: float = math.inf
-    """The first round whose appends do not have the grant any more."""
+    """The first round whose appends no longer carry the grant."""
     lacks: int = 0
     lacks_since: float = math.inf
-    """The entry for which the commit index waits, because only this follower does not have it, and since when."""
+    """The entry whose commit waits only because this follower does not have it, and since when."""
     refused_until: float = -math.inf
 
 
@@ -63,15 +65,16 @@ class GivenGrants:
 
     @property
     def renewal_s(self) -> float:
-        """How often the grants must be renewed: two renewals may be lost."""
+        """The interval at which grants must be renewed. It tolerates the loss of two renewals."""
         return self._longest_s / 3 if self._given else math.inf
 
     def in_force_until(self) -> float:
-        """The time at which the last grant ends."""
+        """Returns the time at which the last grant expires."""
         return max((given.ends_at for given in self._given.values()), default=-math.inf)
 
     def answered(self, peer: PeerId, requested: float, round_: int, now: float) -> bool:
-        """A follower answered an append of that round. Returns True if this shows that its grant has ended early."""
+        """Processes a follower's response to an append of this round. Returns True if it confirms that the grant was revoked before its
+        expiry."""
         given = self._given.get(peer)
         if given is None:
             if not requested:
@@ -85,7 +88,7 @@ class GivenGrants:
         return True
 
     def renew(self, round_: int, now: float, lease_until: float, followers: Mapping[PeerId, Progress], commit_index: int) -> None:
-        """Decides which grants the appends of this round state. ``lease_until``: minus infinity if there must be no grants."""
+        """Decides which grants the appends of this round carry. ``lease_until`` is minus infinity if there must be no grants."""
         for peer, given in self._given.items():
             if lease_until <= now or now < given.refused_until:
                 if given.grant is not None:
@@ -96,7 +99,7 @@ class GivenGrants:
                 given.grant = None
 
     def forget_ended(self, now: float) -> None:
-        """Forgets the followers that have no grant and want none. First, the entries that waited for them must be committed."""
+        """Forgets the followers that have no grant and want none. The caller must first commit the entries that waited for them."""
         for peer, given in list(self._given.items()):
             wanted_until = given.requested_at + self._longest_s if given.requested else -math.inf
             if now >= max(given.ends_at, wanted_until, given.refused_until):
@@ -109,12 +112,13 @@ class GivenGrants:
             given.grant, given.ends_at, given.ended_by = ReadGrant(given.requested, length_s), ends_at, math.inf
 
     def of(self, peer: PeerId) -> ReadGrant | None:
-        """The grant that an append to this follower states."""
+        """Returns the grant that an append to this follower carries."""
         given = self._given.get(peer)
         return None if given is None else given.grant
 
     def limit(self, index: int, now: float, progress: Mapping[PeerId, Progress]) -> int:
-        """The last entry up to ``index`` that every follower with a grant has on its disk."""
+        """Returns the last index up to ``index`` that every follower with a grant has on its disk. Penalizes a follower that lags too
+        long."""
         allowed = index
         for peer, given in self._given.items():
             if given.ends_at <= now:
@@ -129,7 +133,10 @@ class GivenGrants:
 
 
 class HeldGrant:
-    """The grant of this server as a follower, and whether it pays to have one."""
+    """The grant that this server holds as a follower, and whether its read rate makes one worthwhile.
+
+    It requests a grant from ``wanted_from`` reads per second.
+    """
 
     def __init__(self, now: float, wanted_from: float) -> None:
         self._started_at = now
@@ -141,12 +148,15 @@ class HeldGrant:
         self._counted_since = now
 
     def holds(self, now: float) -> bool:
-        """Whether this server may answer a read that arrived before ``now``."""
+        """Whether this server may serve a read that arrived before ``now``."""
         return now < self._until
 
     def stated(self, term: int, round_: int, grant: ReadGrant | None, now: float) -> None:
-        """An append of the leader states the grant. Only the newest statement counts, and none that answers a request from before the last
-        start: the leader may have learned from this server that such a grant has ended."""
+        """Updates the grant from an append of the leader. Only the newest append counts.
+
+        A grant for a request from before this server's last start is ignored, because the leader may have learned from this server that
+        such a grant was revoked.
+        """
         if round_ == NO_RESPONSE or (term, round_) < self._stated_in:
             return
         self._stated_in = (term, round_)
@@ -154,7 +164,7 @@ class HeldGrant:
         self._until = grant.requested + grant.length_s if grant is not None and is_valid else -math.inf
 
     def drop(self) -> None:
-        """The leader is lost."""
+        """Drops the grant, because the leader is lost."""
         self._until = -math.inf
 
     @property
@@ -162,11 +172,11 @@ class HeldGrant:
         return self._until
 
     def count_read(self, reads: int = 1) -> None:
-        """A read needed the grant, or a question to the leader."""
+        """Counts reads that needed the grant, or else a query to the leader."""
         self._reads += reads
 
     def request(self, now: float) -> float:
-        """The request in a response to the leader: the time of the response, or 0 if a grant would not pay."""
+        """Returns the grant request for a response to the leader: the current time, or 0 if a grant is not worthwhile."""
         if now >= self._counted_since + MEASURED_S:
             wanted_from = self._wanted_from * (KEPT_SHARE if self._is_wanted else 1.0)
             self._is_wanted = self._reads >= wanted_from * (now - self._counted_since)

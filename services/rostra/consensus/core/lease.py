@@ -22,16 +22,16 @@ class SendTimes:
         self._sent_at: OrderedDict[int, float] = OrderedDict()
 
     def sent(self, round_: int, now: float) -> None:
-        """Round ``round_`` is being sent now."""
+        """Records that round ``round_`` is being sent now."""
         self._sent_at[round_] = now
         while self._sent_at and next(iter(self._sent_at.values())) < now - self._keep_s:
             self._sent_at.popitem(last=False)
 
     def sent_at(self, round_: int) -> float | None:
-        """The send time of the round; None if it is too old to matter."""
+        """Returns the send time of the round; None if it is too old to matter."""
         return self._sent_at.get(round_)
 
 
 def promised_until(sent_at: float, promise_s: float) -> float:
-    """The time until which a leader may rely on one voter's promise."""
+    """Returns the time until which a leader may rely on one voter's promise."""
     return sent_at + promise_s * CLOCK_RATE_MARGIN

@@ -5,8 +5,8 @@ Four marks move through the log::
     base_index   < first_index ... deliverable ... stable_index ... written_index ... last_index
     (compacted)                                    (on disk)        (handed off)      (in memory)
 
-Entries count as stable when the write that holds them has completed, and nothing was cut from the log after that write was made. So an
-entry that was cut and then replaced is never confused with the old entry on disk.
+Entries count as stable when the write that holds them has completed, and nothing was truncated from the log after that write was made. So
+an entry that was truncated and then replaced is never confused with the old entry on disk.
 
 The size of every entry is in memory. So each limit in bytes is turned into an index before anything is read.
 """
@@ -30,16 +30,16 @@ class LogReader(Protocol):
     """Reads stable entries that are no longer in memory."""
 
     def entries(self, low: int, high: int) -> list[Entry]:
-        """The entries ``low <= index < high``, all of which are stable and not compacted."""
+        """Returns the entries ``low <= index < high``, all of which are stable and not compacted."""
         ...
 
     def term(self, index: int) -> int:
-        """The term of one such entry."""
+        """Returns the term of one such entry."""
         ...
 
 
 class Log:
-    """Consecutive entries. The core decides which entries may be cut; this class keeps the marks consistent."""
+    """Consecutive entries. The core decides which entries may be truncated; this class keeps the marks consistent."""
 
     def __init__(self, reader: LogReader, recovered: Recovered, *, cached_bytes: int) -> None:
         self._reader = reader
@@ -73,15 +73,15 @@ class Log:
         return self.bytes_after(self.stable_index)
 
     def bytes_after(self, index: int) -> int:
-        """The size of the entries after a present entry, or after the base."""
+        """Returns the size of the entries after an entry in the log, or after the base."""
         return self._ends[-1] - self._ends[index - self.base_index]
 
     def index_before(self, size: int, end: int) -> int:
-        """The lowest index, from the base on, after which the entries up to ``end`` have at most ``size`` bytes."""
+        """Returns the lowest index, from the base on, after which the entries up to ``end`` have at most ``size`` bytes."""
         return self.base_index + bisect_left(self._ends, self._ends[end - self.base_index] - size)
 
     def term(self, index: int) -> int | None:
-        """The term at ``index``; None if the entry is compacted or beyond the end. The base counts as present."""
+        """Returns the term at ``index``; None if the entry is compacted or beyond the end. The base counts as present."""
         if index >= self._cache_start:
             return self._cache[index - self._cache_start].term if index <= self.last_index else None
         if index == self.last_index:
@@ -91,13 +91,13 @@ class Log:
         return self._reader.term(index) if index > self.base_index else None
 
     def time_ns(self, index: int) -> int:
-        """The timestamp of a present entry, or of the base."""
+        """Returns the timestamp of an entry in the log, or of the base."""
         if index == self.base_index:
             return self.base_time_ns
         return self.slice(index, index + 1)[0].time_ns
 
     def last_index_of_term_up_to(self, term: int, at_most: int) -> int:
-        """The greatest index up to ``at_most`` whose term is ``term`` or older. Terms never decrease along the log."""
+        """Returns the greatest index up to ``at_most`` whose term is ``term`` or older. Terms never decrease along the log."""
         low, high = self.base_index, min(at_most, self.last_index)
         while low < high:
             middle = (low + high + 1) // 2
@@ -110,13 +110,13 @@ class Log:
         return low
 
     def first_index_of_term(self, index: int) -> int:
-        """The first index that has the same term as ``index``, which is present."""
+        """Returns the first index that has the same term as ``index``, which is present."""
         term = self.term(index)
         assert term is not None
         return self.last_index_of_term_up_to(term - 1, index) + 1 if index > self.base_index else index
 
     def slice(self, low: int, high: int, *, max_bytes: int = 1 << 62, max_count: int = 1 << 30) -> list[Entry]:
-        """Entries ``low <= index < high``, at least one, then as many as fit."""
+        """Returns the entries ``low <= index < high``: at least one, then as many as fit into the limits."""
         assert self.base_index < low < high <= self.last_index + 1, (self.base_index, low, high, self.last_index)
         beyond = self.base_index + bisect_right(self._ends, self._ends[low - 1 - self.base_index] + max_bytes)
         high = min(high, low + max_count, max(beyond, low + 1))
@@ -133,14 +133,15 @@ class Log:
         self.last_index, self.last_term, self.last_time_ns = last.index, last.term, last.time_ns
 
     def find_conflict(self, entries: Sequence[Entry]) -> int:
-        """The index of the first of ``entries`` that the log does not have with the same term; one past the last if it has all of them."""
+        """Returns the index of the first of ``entries`` that the log does not have with the same term; one past the last if it has all of
+        them."""
         for entry in entries:
             if self.term(entry.index) != entry.term:
                 return entry.index
         return entries[-1].index + 1 if entries else 0
 
     def cut(self, from_index: int) -> None:
-        """Removes the entries from ``from_index`` on. The caller must append others in their place at once."""
+        """Removes the entries from ``from_index`` on. The caller must append others in their place immediately."""
         assert self.base_index < from_index <= self.last_index
         term = self.term(from_index - 1)
         assert term is not None
@@ -158,7 +159,8 @@ class Log:
         self._cuts += 1
 
     def take_unwritten(self, number: int) -> Sequence[Entry]:
-        """The entries that no write holds yet; write ``number`` will hold them. It replaces everything from the first one's index on."""
+        """Returns the entries that are in no write yet, and assigns them to write ``number``. That write replaces everything from the first
+        one's index on."""
         if self._written_index == self.last_index:
             return ()
         entries = self._cache[self._written_index + 1 - self._cache_start :]
@@ -167,7 +169,7 @@ class Log:
         return entries
 
     def completed(self, number: int) -> bool:
-        """Every write up to ``number`` is on disk. Returns True if the stable index moved."""
+        """Records that every write up to ``number`` is on disk. Returns True if the stable index moved."""
         before = self.stable_index
         while self._writes and self._writes[0][0] <= number:
             _, cuts, last_index = self._writes.popleft()
@@ -209,5 +211,5 @@ class Log:
 
 
 def size_of(entries: Sequence[Entry]) -> int:
-    """The bytes for which entries count in windows and caches."""
+    """Returns the size that entries count as in windows and caches."""
     return sum([len(entry.data) for entry in entries]) + ENTRY_OVERHEAD * len(entries)

@@ -13,13 +13,15 @@ import msgspec
 from rostra.consensus.core.model import Entry, PeerId, SnapshotMeta
 
 NO_RESPONSE = 0
-"""The round of an append that only announces the commit index. The peer does not answer it."""
+"""The round of an append that only announces the commit index. The peer does not respond to it."""
 
 
 class Contradiction(AssertionError):
-    """A message contradicts the state of this server, which correct servers never cause. The driver drops the message: a broken server, or
-    a program that only claims to be one, must not end other servers. In a simulation, where all servers are correct, this error is a
-    broken invariant."""
+    """A message contradicts the state of this server, which correct servers never cause.
+
+    The driver drops the message, because a broken server, or an application that only claims to be one, must not crash other servers. In a
+    simulation, where all servers are correct, this error is a broken invariant.
+    """
 
 
 class Header(msgspec.Struct, frozen=True):
@@ -32,9 +34,10 @@ class Header(msgspec.Struct, frozen=True):
 
 
 class VoteRequest(Header, frozen=True, tag=True):
-    """Asks for a vote. With ``pre_vote`` it only asks whether the receiver would give one.
+    """Requests a vote. With ``pre_vote``, it only checks whether the receiver would grant one.
 
-    ``command_level`` is as in ``AppendResponse``, and 0 if the sender does not tell."""
+    ``command_level`` is as in ``AppendResponse``, or 0 if the sender does not report it.
+    """
 
     last_index: int
     last_term: int
@@ -44,7 +47,7 @@ class VoteRequest(Header, frozen=True, tag=True):
 
 
 class VoteResponse(Header, frozen=True, tag=True):
-    """Answers a ``VoteRequest``."""
+    """The response to a ``VoteRequest``."""
 
     granted: bool
     pre_vote: bool = False
@@ -52,19 +55,23 @@ class VoteResponse(Header, frozen=True, tag=True):
 
 
 class ReadGrant(msgspec.Struct, frozen=True):
-    """Lets a follower answer default reads by itself (``grants``) until ``length_s`` after ``requested``, by the follower's clock."""
+    """Lets a follower serve default reads locally (``grants``) until ``length_s`` after ``requested``, by the follower's clock."""
 
     requested: float
     length_s: float
 
 
 class AppendRequest(Header, frozen=True, tag=True):
-    """Entries after ``previous_index``. Without entries it is a heartbeat or a probe.
+    """The entries after ``previous_index``. Without entries it is a heartbeat or a probe.
 
-    ``round`` increases with each turn in which the leader sends appends, so that a response identifies the send time that it confirms.
-    ``NO_RESPONSE``: the peer does not respond. ``grant``: the peer's read grant; None ends it. ``common_level``: the highest command
-    level that every member has told the leader that it understands; 0 if the leader does not know. ``clock_ms``: the servers' wall clock
-    (``WallClocks``); 0 if the leader does not tell. ``needed_index``: as ``Core.needed_index``; 0 if the leader does not tell.
+    - ``round`` increases each time the leader sends appends, so that a response identifies the send time that it confirms. With
+      ``NO_RESPONSE``, the peer does not respond.
+    - ``grant`` is the peer's read grant; None revokes it.
+    - ``common_level`` is the highest command level (version of the command set) that every member has reported to understand.
+    - ``clock_ms`` is the median of the servers' wall clocks (``WallClocks``).
+    - ``needed_index`` is the leader's ``Core.needed_index``.
+
+    Each of the last three is 0 if the leader does not know or send it.
     """
 
     round: int
@@ -84,9 +91,11 @@ class AppendResponse(Header, frozen=True, tag=True):
     On conflict, ``match_index`` is the first index of the conflicting term, and ``conflict_term`` is that term. If the sender's log is too
     short, they are the index after its last entry, and 0 (end of thesis section 3.5).
 
-    ``promise_s``: the sender grants no vote for this long after it received the request. ``command_level``: the newest command level that
-    the sender understands. ``grant_requested``: the time of this answer by the sender's clock, if it wants a read grant; otherwise 0.
-    ``cannot_write``: the sender's disk is full. ``clock_ms``: its wall clock; 0 if it does not tell.
+    - ``promise_s``: the sender grants no vote for this long after it received the request.
+    - ``command_level``: the newest command level that the sender understands.
+    - ``grant_requested``: the time of this response by the sender's clock if it wants a read grant, or else 0.
+    - ``cannot_write``: whether the sender's disk is full.
+    - ``clock_ms``: the sender's wall clock, or 0 if it does not report it.
     """
 
     round: int
@@ -107,11 +116,11 @@ class SnapshotInstalled(Header, frozen=True, tag=True):
 
 
 class TimeoutNow(Header, frozen=True, tag=True):
-    """Tells the receiver to start an election at once (thesis section 3.10)."""
+    """Makes the receiver start an election immediately (thesis section 3.10)."""
 
 
 class ReadIndexQuery(Header, frozen=True, tag=True):
-    """A follower asks the leader for a read index, for all reads of one turn."""
+    """A follower's request for a read index, shared by all reads of one iteration of its driver."""
 
     context: int
     quorum: bool

@@ -1,4 +1,4 @@
-"""The values that core, storage and driver exchange.
+"""The values that the Raft core, its storage and its driver (which performs the core's I/O) exchange.
 
 They are ``msgspec`` structs because most of them are encoded to bytes, and because one is created for each entry of the log: a frozen
 dataclass takes ten times as long to create.
@@ -63,7 +63,8 @@ class HardState(msgspec.Struct, frozen=True):
 
     ``promise_s`` is the longest time for which this store may have promised a leader to grant no vote. After a restart it grants none for
     that long. ``commit_index`` may be too low. It lets a restarted server deliver entries before it hears from a leader.
-    ``common_level`` is the last one that a leader has told (``AppendRequest``). Versions before 0.3 skip it, and forget it.
+    ``common_level`` is the last common command level that a leader has sent (``AppendRequest``). Versions before 0.3 skip it, and forget
+    it.
     """
 
     term: int = 0
@@ -87,7 +88,7 @@ class SnapshotMeta(msgspec.Struct, frozen=True):
 
 
 class Recovered(msgspec.Struct, frozen=True):
-    """The state that a store found at the start. ``base_*`` describe the entry before the first one in the log. ``lengths``: the length
+    """The state that a store found at the start. ``base_*`` describe the entry before the first one in the log. ``lengths`` has the length
     of the data of each entry in the log."""
 
     store_id: str
@@ -107,12 +108,12 @@ class Write(msgspec.Struct, frozen=True):
     The store performs the parts in this order:
 
     1. ``hard_state`` is stored.
-    2. ``restore`` empties the log, which then begins after the snapshot.
+    2. ``restore`` empties the log, which then starts after the snapshot.
     3. ``entries`` replace everything from the index of the first one on.
     4. ``snapshot`` becomes the latest snapshot.
     5. The entries up to ``compact_to`` may be removed.
 
-    ``shrink``: room is short, so the store gives the disk back what it does not use.
+    With ``shrink``, disk space is low, so the store releases the space that it does not use.
     """
 
     number: int
@@ -133,14 +134,14 @@ class ChangeAction(enum.Enum):
 
 
 class ReadMode(enum.Enum):
-    """How a leader confirms that it still leads before it answers a read (thesis section 6.4)."""
+    """How a leader confirms that it still leads before it serves a read (thesis section 6.4)."""
 
     LEASE = "lease"
     QUORUM = "quorum"
 
 
 class ReadResult(msgspec.Struct, frozen=True):
-    """The response to ``Core.read_index``: the index to apply before the read, or 0 if this server has no response."""
+    """The response to ``Core.read_index``: the index to apply before the read, or 0 if this server could not determine one."""
 
     context: int
     index: int

@@ -1,7 +1,8 @@
-"""How long a leader keeps back what nobody waits for: the commit index, and entries for peers that their commit does not need.
+"""Decides how long a leader delays messages that no request waits for, in order to batch them: the commit index, and entries for peers that
+are not needed for their commit.
 
-After a single write nothing follows that could share a message, so the delay is 0. The longer writes have followed each other, the more
-likely is another one. So the delay grows with the duration of the series.
+After a single write, nothing follows that could share a message, so the delay is 0. The longer a series of writes has lasted, the more
+likely another write is. So the delay grows with the duration of the series.
 """
 
 from __future__ import annotations
@@ -10,11 +11,12 @@ import math
 from typing import Final
 
 SERIES_PART: Final = 0.125
-"""The delay is this part of the duration of the series."""
+"""The delay is this fraction of the duration of the series."""
 
 
 class Pacing:
-    """``delay_s`` is the present delay, at most ``longest_s``. A series ends when nothing is proposed or committed for that long."""
+    """Tracks the current series of writes. ``delay_s`` is the current delay, at most ``longest_s``. A series ends when nothing is proposed
+    or committed for that long."""
 
     def __init__(self, longest_s: float) -> None:
         self.longest_s = longest_s
@@ -22,12 +24,12 @@ class Pacing:
         self._began_at = self._active_at = -math.inf
 
     def proposed(self, now: float) -> None:
-        """Takes note of new entries."""
+        """Records that entries were proposed, and updates the delay."""
         if now >= self._active_at + self.longest_s:
             self._began_at = now
         self._active_at = now
         self.delay_s = min(self.longest_s, (now - self._began_at) * SERIES_PART)
 
     def committed(self, now: float) -> None:
-        """Takes note of a commit. Its client may write again now, however long the disks took."""
+        """Records a commit. It continues the series however long the disks took, because its client can write again only now."""
         self._active_at = now

@@ -59,9 +59,9 @@ class Progress:
         self.next_index = next_index
         self.sent_commit = 0
         self.awaited_index = 0
-        """A request at the peer waits until the peer knows that this entry is committed."""
+        """The highest index whose commit a request at the peer is waiting for."""
         self.kept_since = math.inf
-        """Since when there are entries or a commit index that were not sent to the peer."""
+        """Since when entries or a commit index have been waiting to be sent to the peer."""
         self.snapshot_index = 0
         """The end of the snapshot that the peer is receiving, or has received. 0 if there was none, or if the connection broke since."""
         self.acked_round = 0
@@ -69,7 +69,7 @@ class Progress:
         self.cannot_write = False
         """Whether the peer's last response said that its disk is full."""
         self.response_s = math.inf
-        """Smoothed response time. Infinity until the first response, and after a read round that the peer did not answer."""
+        """Smoothed response time. Infinity until the first response, and after a read round that the peer did not respond to."""
         self.promised_until = -math.inf
         self.last_append_round = 0
         self.verify = False
@@ -79,7 +79,7 @@ class Progress:
         self.entries_sent = 0
         self.append_took_s: float | None = None
         self.heartbeat_took_s: float | None = None
-        """Time from sending to the latest answer: to an append whose entries the peer has on disk, or to a heartbeat. The metrics reset
+        """Time from sending to the latest response: to an append whose entries the peer has on disk, or to a heartbeat. The metrics reset
         both to None after reading them."""
         self._inflight: deque[tuple[int, int]] = deque()
         self._inflight_bytes = 0
@@ -95,13 +95,13 @@ class Progress:
         return len(self._inflight)
 
     def can_send(self) -> bool:
-        """Whether an append may leave now."""
+        """Whether an append may be sent now."""
         if self.state is PeerState.REPLICATE:
             return len(self._inflight) < self._max_inflight and self._inflight_bytes < self._max_inflight_bytes
         return self.state is PeerState.PROBE and not self._probe_outstanding
 
     def sent(self, round_: int, last_index: int, size: int, commit_index: int) -> None:
-        """An append with entries up to ``last_index`` is being sent. Without entries, ``last_index`` is ``next_index - 1``."""
+        """Records that an append with entries up to ``last_index`` is being sent. Without entries, ``last_index`` is ``next_index - 1``."""
         self.last_append_round = round_
         self.verify = False
         self.sent_commit = max(self.sent_commit, min(commit_index, last_index))
@@ -114,7 +114,7 @@ class Progress:
             self._inflight_bytes += size
 
     def answered(self, round_: int, now: float, sent_at: float | None, promise_s: float) -> None:
-        """The peer answered an append of that round, so it is alive and follows this leader."""
+        """Records that the peer responded to an append of this round, so it is alive and follows this leader."""
         self.contact_at = now
         self.acked_round = max(self.acked_round, round_)
         self._took_s = None if sent_at is None else now - sent_at
@@ -124,7 +124,7 @@ class Progress:
             self.promised_until = max(self.promised_until, promised_until(sent_at, promise_s))
 
     def matched(self, match_index: int) -> bool:
-        """The peer has everything up to ``match_index`` on disk. Returns True if the match index increased."""
+        """Records that the peer has everything up to ``match_index`` on disk. Returns True if the match index increased."""
         while self._inflight and self._inflight[0][0] <= match_index:
             self._inflight_bytes -= self._inflight.popleft()[1]
         news = match_index > self.match_index
@@ -139,7 +139,7 @@ class Progress:
         return round_ > self._since_round and self.state is not PeerState.SNAPSHOT
 
     def heartbeat_answered(self, round_: int) -> None:
-        """The peer answered a heartbeat, but its match index did not change. So appends sent before that round may be lost. A probe is
+        """Handles a heartbeat response that left the match index unchanged. Appends sent before that round may be lost. A probe is
         repeated. For a pipeline, an empty append checks whether the entries arrived, since a slow disk delays acknowledgements too."""
         self.heartbeat_took_s = self._took_s
         if round_ <= self.last_append_round:
@@ -148,7 +148,8 @@ class Progress:
         self.verify = self.state is PeerState.REPLICATE and self.match_index + 1 < self.next_index
 
     def become_probe(self, next_index: int, round_: int, *, wait: bool = False) -> None:
-        """Returns to one append at a time. ``round_`` is the last round that was sent. ``wait``: only after the peer's next response."""
+        """Returns to one append at a time. ``round_`` is the last round that was sent. With ``wait``, the probe is sent only after the
+        peer's next response."""
         self.state = PeerState.PROBE
         self.next_index = max(next_index, self.match_index + 1)
         self._probe_outstanding = wait

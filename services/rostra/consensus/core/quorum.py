@@ -9,11 +9,11 @@ Value = TypeVar("Value", int, float)
 
 
 def majority(voters: int) -> int:
-    """The number of voters in a quorum. Any two quorums share a voter."""
+    """Returns the number of voters in a quorum. Any two quorums share a voter."""
     return voters // 2 + 1
 
 
 def quorum_value(values: Iterable[Value]) -> Value:
-    """The greatest value that at least a quorum has reached. ``values`` has one value for each voter, and is not empty."""
+    """Returns the greatest value that at least a quorum has reached. ``values`` has one value for each voter, and is not empty."""
     ordered = sorted(values, reverse=True)
     return ordered[len(ordered) // 2]

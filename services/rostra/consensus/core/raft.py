@@ -1,16 +1,21 @@
 """Raft (Ongaro's thesis, 2014): every transition of the protocol, and nothing else.
 
-All inputs are method calls: messages, the time, proposals and completed writes. The driver collects the effects with ``ready()``. The core
-reads no clock, does not access the disk, and gets its random numbers from the caller, so that one seed replays a whole cluster.
+All inputs are method calls: messages, the time, proposals and completed writes. The *driver*, which does all I/O, works in *turns*: it
+passes in the pending inputs, then collects the effects with ``ready()``. The core reads no clock, does not access the disk, and gets its
+random numbers from the caller, so that one seed replays a whole cluster.
 
-Three rules make the protocol safe, and each is kept in one place here:
+Three rules make the protocol safe, and each is enforced in one place here:
 
 - *A server claims nothing before it is on disk.* Votes, vote requests and acknowledgements go through ``_send_when_durable``. They are sent
   when every earlier write has completed. Messages that claim nothing durable (heartbeats and their responses, appends of a leader,
-  pre-votes) are sent at once, so a slow fsync delays only acknowledgements.
+  pre-votes) are sent immediately, so a slow fsync delays only acknowledgements.
 - *A leader counts replicas only to commit entries of its own term* (section 3.6.2): ``_advance_commit``.
 - *A lease consists of the promises of a quorum not to vote* (section 6.4.1): ``_is_bound_by_promise`` keeps the promise, ``lease_holds``
   relies on it.
+
+Three terms are not in the thesis. A *round* numbers the appends of one turn, so that a response identifies their send time. A *read grant*
+is a short lease with which a follower serves reads locally (``grants``). A *command level* is a version of the command set, which all
+members must understand before it is used.
 """
 
 from __future__ import annotations
@@ -65,7 +70,7 @@ class Role(enum.Enum):
 
 
 class _Transfer(Struct):
-    """A leadership transfer in progress. ``asked``: the target was told to start an election."""
+    """A leadership transfer in progress. ``asked`` is whether the target was sent ``TimeoutNow``."""
 
     target: PeerId
     until: float
@@ -73,7 +78,7 @@ class _Transfer(Struct):
 
 
 class Core:
-    """One server. All times are seconds of one monotonic clock, which continues while the machine is suspended."""
+    """The Raft state of one server. All times are seconds of one monotonic clock, which continues while the machine is suspended."""
 
     def __init__(
         self,
@@ -112,11 +117,11 @@ class Core:
         self.dropped = 0
         """The number of ignored messages: for another cluster or store, or with entries that do not fit together."""
         self.cannot_write = False
-        """Whether the disk is full. The driver sets it, and the responses to the leader tell it."""
+        """Whether the disk is full. The driver sets it, and the responses to the leader report it."""
         self.has_diverged = False
-        """Whether the leader lacks entries that are committed here. It ends when a leader has all of them."""
+        """Whether the leader lacks entries that are committed here. It is reset when a leader has all of them."""
         self.holds_back_s = 0.0
-        """An election starts so much later. The driver sets it while this server makes no progress, so that another one wins."""
+        """An extra delay before an election. The driver sets it while this server makes no progress, so that another one wins."""
 
         # A restarted server does not remember when it last promised not to vote, so it keeps the longest promise that it may have made. It
         # makes no longer promise before the length of that promise is on disk.
@@ -133,20 +138,24 @@ class Core:
 
         self._progress: dict[PeerId, Progress] = {}
         self._levels: dict[PeerId, int] = {}
-        """The newest command level that each server understands, as it last said. Kept when the leader changes."""
+        """The newest command level that each server understands, as it last reported. Kept when the leader changes."""
         self._common_level = self._written_level = state.common_level
-        """The lowest of those of all members, as the leader knows them; 0 if it lacks one. Every server stores it for the next leader."""
+        """The lowest command level of all members, as the leader knows them, or 0 if one is unknown. Every server stores it for the next
+        leader."""
         self._term_start_index = 0
         self._round = 0
         self._asked: Collection[PeerId] = ()
+        """The peers that got the last read round."""
         self._asked_round = 0
         self._ask_all_at = math.inf
+        """When an unconfirmed read round is sent to all peers."""
         self._send_times = SendTimes(timing.heartbeat_timeout_s * 2)
         self._heartbeat_at = math.inf
         self._cut_off_at = math.inf
         self._heartbeat_due = False
         self._pacing = Pacing(self.options.max_delay_s)
         self._kept_until = math.inf
+        """When the earliest message that pacing has delayed is due."""
         self._reads = ReadQueue()
         self._forwarded_reads: set[int] = set()
         self._held_grant = HeldGrant(now, self.options.grants_from)
@@ -167,7 +176,9 @@ class Core:
         self._pending_shrink = False
         self._acknowledgement: messages.AppendResponse | None = None
         self._unheld: list[Message] = []
+        """The messages of this turn that must wait for the disk."""
         self._held: deque[tuple[int, Message]] = deque()
+        """The messages that wait for the disk, each with the number of the write that releases it."""
         self._outbox: list[Message] = []
         self._heard_itself = False
         self._snapshots: list[tuple[PeerId, SnapshotMeta]] = []
@@ -193,7 +204,7 @@ class Core:
 
     @property
     def needed_index(self) -> int:
-        """No entry after this index was committed at the last contact with the leader. A follower may not have the entry yet."""
+        """An upper bound of the cluster's commit index at the last contact with the leader. A follower may not have that entry yet."""
         return max(self.commit_index, self._term_start_index if self.role is Role.LEADER else self._announced_index)
 
     @property
@@ -240,13 +251,13 @@ class Core:
         return quorum_value([self._lease_of(voter) for voter in self.configuration.voters])
 
     def answers_by_grant(self, now: float) -> bool:
-        """Whether this server is a follower that answers default reads without asking the leader (``grants``)."""
+        """Whether this server is a follower that serves default reads without contacting the leader (``grants``)."""
         return self._held_grant.holds(now)
 
     # -- input: time -------------------------------------------------------------------------------------------------
 
     def read_wall(self, wall_ns: int, now: float) -> None:
-        """Takes the wall clock, before the other input of a turn. A leader whose clock was set appends the new date."""
+        """Records the wall clock, before the other input of a turn. A leader whose clock was set appends the new date."""
         leads = self.role is Role.LEADER
         self.wall.read(wall_ns, now, self.leader, leads=leads)
         if leads and self._transfer is None and self.clock.needs_date(wall_ns, now):
@@ -278,7 +289,7 @@ class Core:
         elif now >= min(self._heartbeat_at, self._ask_all_at):
             self._heartbeat_due = True
             if self._grants:
-                self._advance_commit(now)  # an entry may have waited for a grant that has ended
+                self._advance_commit(now)  # an entry may have waited for a grant that has expired
                 self._grants.forget_ended(now)
 
     # -- input: proposals, reads, membership -------------------------------------------------------------------------
@@ -299,7 +310,8 @@ class Core:
         return index
 
     def hurry(self, node_id: str, index: int) -> None:
-        """A request at that server waits for the commit of an entry. Nothing is kept back from it until it is told."""
+        """Records that a request at that server waits for the commit of an entry. No message to it is delayed until it has that commit
+        index."""
         for peer, progress in self._progress.items():
             if peer.node_id == node_id:
                 progress.awaited_index = max(progress.awaited_index, index)
@@ -310,9 +322,9 @@ class Core:
         return max(self.configuration.level, self._common_level)
 
     def require_level(self, level: int, now: float) -> None:
-        """Must be called before commands of that level are proposed. The first time, every member must have told this server, or an
-        earlier leader, that it understands the level. An entry before the commands then raises the level of the cluster, and versions that
-        do not understand it can no longer take part."""
+        """Must be called before commands of that level are proposed. The first time, every member must have reported to this server, or to
+        an earlier leader, that it understands the level. An entry before the commands then raises the level of the cluster, and versions
+        that do not understand it can no longer take part."""
         self._require_active_leadership()
         if level <= self.configuration.level:
             return
@@ -329,12 +341,13 @@ class Core:
         try:
             self._require_settled()
         except Conflict as error:
-            raise NotReady(str(error)) from None  # this state ends soon, so the catalog proposes again
+            raise NotReady(str(error)) from None  # this state is temporary, so the catalog proposes again
         self._append_configuration(self.configuration.with_level(level), now)
 
     def read_index(self, context: int, mode: ReadMode, now: float) -> None:
-        """Asks for an index that is not lower than that of any write acknowledged before this call (section 6.4). The response is a
-        ``ReadResult`` in a later ``Ready``. A follower without a read grant asks its leader, and gets no response if a message is lost."""
+        """Requests an index that is not lower than that of any write acknowledged before this call (section 6.4). The response is a
+        ``ReadResult`` in a later ``Ready``. A follower without a read grant queries its leader, and gets no response if a message is
+        lost."""
         if self.role is Role.LEADER:
             self._read((None, context), mode, now)
         elif index := self.read_at_once(mode, now):
@@ -348,8 +361,8 @@ class Core:
             self._read_results.append(ReadResult(context, 0))
 
     def read_at_once(self, mode: ReadMode, now: float) -> int:
-        """The result of ``read_index`` if it needs no message: on a leader whose lease holds, or which is the only voter, and on a follower
-        with a read grant. Otherwise 0.
+        """Returns the result of ``read_index`` if it needs no message: on a leader whose lease holds, or which is the only voter, and on a
+        follower with a read grant. Otherwise 0.
 
         It changes no state of the protocol, so it may be called between turns. Messages that were not stepped yet cannot have committed an
         entry. While the lease holds, they cannot have elected another leader either.
@@ -363,16 +376,21 @@ class Core:
         return self.commit_index if self.configuration.voters == {self.id} else 0
 
     def read_hint(self, reads: int) -> tuple[int, float]:
-        """The result of ``read_at_once`` for default reads, and until when it holds if the core gets no input. ``reads`` have relied on
-        earlier hints."""
+        """Returns the result of ``read_at_once`` for default reads, and the time until which it is valid if the core gets no input.
+
+        ``reads`` is the number of reads that have relied on earlier hints.
+        """
         if self.role is Role.LEADER:
             return self.commit_index if self.term_confirmed else 0, self._lease_until()
         self._held_grant.count_read(reads)
         return self.log.stable_index if self.log.stable_index <= self.commit_index else 0, self._held_grant.until
 
     def _granted_index(self, now: float) -> int:
-        """Under a grant, no entry is committed anywhere that this server has not acknowledged, so none that its disk does not have. It must
-        also know that these entries are committed. While it does not, it asks the leader, which is quicker than waiting."""
+        """Returns the read index under a grant, or 0.
+
+        Under a grant, no entry is committed anywhere that this server has not acknowledged, so its disk has them all. It must also know
+        that these entries are committed. Until it does, it queries the leader, which is quicker than waiting.
+        """
         index = self.log.stable_index
         if not self._held_grant.holds(now) or index > self.commit_index:
             return 0
@@ -380,7 +398,7 @@ class Core:
         return index
 
     def forget_read(self, context: int) -> None:
-        """The response to this read is no longer needed."""
+        """Cancels a forwarded read whose response is no longer needed."""
         self._forwarded_reads.discard(context)
 
     def change_membership(self, action: ChangeAction, member: Member, now: float, *, only_at_index: int = 0) -> int:
@@ -447,7 +465,7 @@ class Core:
         return responding <= len(others) // 2 < responding + expected
 
     def _is_responding(self, member: PeerId, now: float) -> bool:
-        """Whether the member would acknowledge a new entry. With a full disk, it answers only heartbeats."""
+        """Whether the member would acknowledge a new entry. With a full disk, it responds only to heartbeats."""
         if member == self.id:
             return not self.cannot_write
         progress = self._progress[member]
@@ -457,7 +475,7 @@ class Core:
 
     def transfer(self, target: PeerId | None, now: float) -> PeerId:
         """Transfers leadership to ``target``, or to the voter with the most entries (section 3.10). Proposals are refused until the
-        transfer is complete, or until an election timeout has passed. The lease ends now, before the target starts an election."""
+        transfer is complete, or until an election timeout has passed. The lease is given up now, before the target starts an election."""
         self._require_leadership()
         others = [voter for voter in self.configuration.voters if voter != self.id]
         if target is None:
@@ -470,14 +488,16 @@ class Core:
             raise Conflict(f"leadership is already being transferred to {self._transfer.target.node_id}")
         if self._transfer is None:
             self._transfer = _Transfer(target, now + self.timing.election_timeout_s)
-            self._heartbeat_due |= bool(self._grants)  # it ends the grants, for which the transfer waits
+            self._heartbeat_due |= bool(self._grants)  # a heartbeat revokes the grants, for which the transfer waits
             self._emit(events.TransferStarted(target, self.term))
         return target
 
     def bootstrap(self, configuration: Configuration, common_level: int = 0, *, after: SnapshotMeta | None = None) -> None:
         """Writes the first entry of a new cluster. Every server in the configuration must write the same entry (section 4.4).
-        ``common_level``: a command level that all of them understand. ``after``: a stored snapshot of the empty state with this
-        configuration, which takes the place of the entry."""
+
+        ``common_level`` is a command level that all of them understand. ``after``, if given, is a stored snapshot of the empty state with
+        this configuration, which replaces the entry.
+        """
         if self.log.last_index or self.cluster_id or self.term:
             raise Conflict("this store is not empty: it cannot start a new cluster")
         check_configuration(configuration.encode())
@@ -490,12 +510,13 @@ class Core:
             self.commit_index = after.index
             self._continue_after(after, configuration)
         if configuration.voters == {self.id}:
-            self._election_at = -math.inf  # an empty store has made no promise, so the election can start at once
+            self._election_at = -math.inf  # an empty store has made no promise, so the election can start immediately
 
     # -- input: snapshots --------------------------------------------------------------------------------------------
 
     def describe_snapshot(self, index: int, snapshot_id: str) -> SnapshotMeta:
-        """The description of a snapshot that covers everything up to ``index``. Raises ``Conflict`` if there is a newer snapshot."""
+        """Returns the description of a snapshot that covers everything up to ``index``. Raises ``Conflict`` if there is a newer
+        snapshot."""
         assert index <= self.deliverable_index
         term = self.log.term(index)
         if term is None or (self.snapshot is not None and index < self.snapshot.index):
@@ -512,15 +533,15 @@ class Core:
         )
 
     def snapshot_saved(self, meta: SnapshotMeta, size: int = 0) -> None:
-        """A snapshot of ``size`` bytes of this server's state machine is on disk. Compacts the log before it, except for the entries that
-        peers may need."""
+        """Records that a snapshot of this server's state machine, of ``size`` bytes, is on disk. Compacts the log before it, except for the
+        entries that peers may need."""
         if self.snapshot is not None and meta.index <= self.snapshot.index:
             return
         self.snapshot = self._pending_snapshot = meta
         self._compact(compaction_index(self.log, self.options, meta.index, size, self._progress.values()))
 
     def make_room(self) -> None:
-        """The disk is nearly full. Compacts all entries that the latest snapshot covers, whichever peer may need them."""
+        """Compacts all entries that the latest snapshot covers, even if a peer needs them. Called when the disk is nearly full."""
         if self.snapshot is not None:
             self._pending_snapshot, self._pending_shrink = self.snapshot, True
             self._compact(self.snapshot.index)
@@ -533,8 +554,8 @@ class Core:
             self._pending_compaction = to_index
 
     def snapshot_sent(self, peer: PeerId, *, delivered: bool) -> None:
-        """Sending a snapshot has ended. At the peer's next response, the leader probes after the snapshot if it was delivered, otherwise
-        after the match index."""
+        """Records that sending a snapshot has finished. At the peer's next response, the leader probes after the snapshot if it was
+        delivered, otherwise after the match index."""
         progress = self._progress.get(peer)
         if progress is not None and progress.state is PeerState.SNAPSHOT:
             covered = progress.snapshot_index if delivered else progress.match_index
@@ -544,7 +565,7 @@ class Core:
             self._emit(events.PeerStateChanged(peer, progress.state.value, progress.next_index))
 
     def unreachable(self, peer: PeerId) -> None:
-        """The connection to a peer broke: appends in flight count as lost."""
+        """Records that the connection to a peer broke. Appends in flight count as lost."""
         progress = self._progress.get(peer)
         if progress is not None and progress.state is PeerState.REPLICATE:
             progress.snapshot_index = 0
@@ -554,7 +575,7 @@ class Core:
     # -- input: the disk ---------------------------------------------------------------------------------------------
 
     def persisted(self, number: int, now: float) -> None:
-        """Every write up to ``number`` is on disk."""
+        """Records that every write up to ``number`` is on disk."""
         assert self.writes_completed < number <= self._writes_made
         self.writes_completed = number
         if self._promise_write is not None and self._promise_write <= number:
@@ -581,8 +602,8 @@ class Core:
     # -- output ------------------------------------------------------------------------------------------------------
 
     def ready(self, now: float) -> Ready | None:
-        """All effects since the last call, or None. Called at the end of each turn, so that all input of a turn shares one append for each
-        peer and one write."""
+        """Returns all effects since the last call, or None. Called at the end of each turn, so that all input of a turn shares one append
+        for each peer and one write."""
         self._heard_itself = False
         if self.role is Role.LEADER:
             self._replicate(now)
@@ -612,7 +633,7 @@ class Core:
         return ready
 
     def _take_write(self) -> Write | None:
-        """What the disk does not have yet, as one write."""
+        """Returns what the disk does not have yet, as one write."""
         number = self._writes_made + 1
         entries = self.log.take_unwritten(number)
         state = (self.term, self.vote, self.cluster_id, self._promise_goal_s)
@@ -641,7 +662,7 @@ class Core:
 
     def step(self, message: Message, now: float) -> None:
         """Handles a message. Messages for another store or from another cluster are counted and ignored: a server with a wiped disk must
-        not answer for its old store, and two clusters must not mix."""
+        not respond for its old store, and two clusters must not mix."""
         if message.to != self.id or not self._accepts_cluster(message):
             self.dropped += 1
             return
@@ -652,7 +673,7 @@ class Core:
                 self._handle_pre_vote(message, now)
                 return
             # Section 4.2.3: within the minimum election timeout after a message from a leader, a server neither votes nor adopts the new
-            # term, unless that leader itself asked for the election.
+            # term, unless that leader itself requested the election.
             if not message.leadership_transfer and self._is_bound_by_promise(now):
                 return
         if message.term > self.term:
@@ -663,7 +684,7 @@ class Core:
             self._become_follower(message.term, message.sender if from_leader else None, now, "a newer term was seen")
         elif message.term < self.term:
             if isinstance(message, messages.AppendRequest):
-                # This tells a former leader about the new term. It may have missed the election because it was disconnected.
+                # This informs a former leader of the new term. It may have missed the election because it was disconnected.
                 self._outbox.append(messages.AppendResponse(*self._header(message.sender), round=0, success=False, match_index=0))
             elif isinstance(message, messages.VoteRequest):
                 self._send_vote(message, False, "the term has passed")
@@ -710,8 +731,8 @@ class Core:
     # -- elections (sections 3.4, 4.2.3, 9.6) ------------------------------------------------------------------------
 
     def _may_campaign(self) -> bool:
-        """Whether this server may start an election. A voter may. So may a server whose removal is not committed, since no other server may
-        have that entry (section 4.2.2)."""
+        """Whether this server may start an election. That is true for a voter, and for a server whose removal is not committed, since it
+        may be the only one with that entry (section 4.2.2)."""
         if self.id in self.configuration.voters:
             return True
         return self.history.latest_index > self.commit_index and self.id in self.history.at(self.commit_index)[1].voters
@@ -764,7 +785,7 @@ class Core:
                 self._send_when_durable(own)
 
     def _handle_pre_vote(self, request: messages.VoteRequest, now: float) -> None:
-        """Answers whether this server would vote for the sender."""
+        """Responds whether this server would vote for the sender."""
         if self._is_bound_by_promise(now):
             self._send_vote(request, False, "a leader was heard within the minimum election timeout")
         elif request.term <= self.term:
@@ -883,7 +904,7 @@ class Core:
         self._forwarded_reads.clear()
 
     def _election_time(self, now: float, timeout_s: float) -> float:
-        """Returns the end of a randomised timeout. A candidate votes for itself, so it is never before the end of the promise."""
+        """Returns the end of a randomised timeout. A candidate votes for itself, so the result is never before the end of the promise."""
         return max(now + timeout_s * (1 + self._random.random()), self._promised_until)
 
     # -- followers (section 3.5) -------------------------------------------------------------------------------------
@@ -986,7 +1007,7 @@ class Core:
                 self._use_configuration(index, configuration)
 
     def _reject_append(self, request: messages.AppendRequest, promise_s: float) -> None:
-        """Answers with the first index of the conflicting term, so that the leader skips that whole term (section 3.5)."""
+        """Rejects an append with the first index of the conflicting term, so that the leader skips that whole term (section 3.5)."""
         previous = request.previous_index
         if previous > self.log.last_index:
             hint, term = self.log.last_index + 1, 0
@@ -1105,8 +1126,12 @@ class Core:
         self._dismiss_removed(now)
 
     def _due_at(self, progress: Progress, now: float) -> float:
-        """When a peer gets what no commit needs (``pacing``). Entries wait for their commit, so that one message has both. Nothing waits
-        while a request at the peer does, or while the peer, the term or the membership is not settled."""
+        """Returns when a peer is due the messages that no commit needs (``pacing``).
+
+        Entries wait for their commit, so that one message carries both. Nothing is delayed while a request at the peer waits, while the
+        peer is not pipelining or does not know that the term's first entry and the latest configuration are committed, or during a
+        transfer.
+        """
         progress.kept_since = min(progress.kept_since, now)
         awaited = max(progress.awaited_index, self._term_start_index, self.history.latest_index)
         if progress.sent_commit < awaited or progress.state is not PeerState.REPLICATE or self._transfer is not None:
@@ -1115,8 +1140,11 @@ class Core:
         return progress.kept_since + (self._pacing.longest_s if awaits_commit else self._pacing.delay_s)
 
     def _quickest_quorum(self) -> Sequence[PeerId]:
-        """The peers that get a read round: only as many as a quorum needs. They are the same as before, unless others answer twice as fast.
-        If one of them does not answer, all peers soon get a heartbeat, and each response to it also confirms this round."""
+        """Returns the peers that get a read round: only as many as a quorum needs. They stay the same as before, unless others respond
+        twice as fast.
+
+        If one of them does not respond, all peers soon get a heartbeat, and each response to it also confirms this round.
+        """
         voters = self.configuration.voters
 
         def takes(voter: PeerId) -> tuple[float, PeerId]:
@@ -1126,8 +1154,8 @@ class Core:
         return others[: majority(len(voters)) - (self.id in voters)]
 
     def needed_to_commit(self) -> Collection[PeerId]:
-        """The peers whose responses commit the next entry: those with a read grant, and as many others as a quorum needs. Of these, peers
-        that wait for an uncommitted entry come first, then those that have most of the log, then the quickest."""
+        """Returns the peers whose responses commit the next entry: those with a read grant, and as many others as a quorum needs. Of these,
+        peers that wait for an uncommitted entry come first, then those that have most of the log, then the quickest."""
         voters = self.configuration.voters
         ranks = [
             (progress.awaited_index <= self.commit_index, -progress.match_index, progress.response_s, peer)
@@ -1139,7 +1167,8 @@ class Core:
         return others[:count] + [peer for peer in others[count:] if self._grants.of(peer) is not None]
 
     def _doubt_who_was_asked(self) -> None:
-        """All peers get a heartbeat now. A peer that did not answer the last read round becomes the last choice for the next one."""
+        """Makes each peer that did not respond to the last read round the last choice for the next one. Called when all peers get a
+        heartbeat."""
         for peer in self._asked:
             progress = self._progress.get(peer)
             if progress is not None and progress.acked_round < self._asked_round:
@@ -1252,21 +1281,22 @@ class Core:
         self._confirm_reads()
 
     def _step_back(self, response: messages.AppendResponse, progress: Progress) -> None:
-        """Finds the place where the two logs may agree: the leader's last entry of the follower's conflicting term, if it has one."""
+        """Restarts probing at the index where the two logs may agree: the leader's last entry of the follower's conflicting term, if it has
+        one."""
         next_index = response.match_index
         if response.conflict_term:
             candidate = self.log.last_index_of_term_up_to(response.conflict_term, progress.next_index - 1)
             if self.log.term(candidate) == response.conflict_term:
                 next_index = candidate + 1
         if next_index <= progress.match_index:
-            # The peer lacks entries that it had acknowledged: an older copy of its store was put back. The thesis assumes that this never
-            # happens, and would repeat the same append until the next election. A lower match index takes no commit back.
+            # The peer lacks entries that it had acknowledged: an older copy of its store was restored. The thesis assumes that this never
+            # happens, and would repeat the same append until the next election. A lower match index undoes no commit.
             progress.match_index = 0
         progress.become_probe(min(next_index, self.log.last_index + 1), self._round)
         self._emit(events.PeerStateChanged(response.sender, progress.state.value, progress.next_index))
 
     def _follow_match(self, peer: PeerId, progress: Progress) -> None:
-        """The match index is known or has moved. Starts to pipeline, unless the peer still needs a snapshot."""
+        """Starts to pipeline now that the match index is known or has moved, unless the peer still needs a snapshot."""
         if progress.state is PeerState.REPLICATE:
             return
         if progress.state is PeerState.SNAPSHOT and progress.match_index < progress.snapshot_index:
@@ -1298,7 +1328,8 @@ class Core:
             self._become_follower(self.term, None, now, "removed from the configuration")
 
     def _no_grants(self) -> GivenGrants:
-        """Grants end before this server could vote again after a restart, which is one heartbeat timeout later."""
+        """Returns an empty table of grants. Their length is limited so that they expire before this server could vote again after a
+        restart, which is one heartbeat timeout later."""
         return GivenGrants(min(self.options.grant_s, self.timing.heartbeat_timeout_s * CLOCK_RATE_MARGIN))
 
     def _renew_grants(self, round_: int, now: float) -> None:
@@ -1316,7 +1347,7 @@ class Core:
         return quorum_value([math.inf if voter == self.id else self._progress[voter].contact_at for voter in self.configuration.voters])
 
     def _renew_cut_off(self) -> float:
-        """Recalculates when this leader must step down if it gets no more answers. Each response can only move this time further away, so
+        """Recalculates when this leader must step down if it gets no more responses. Each response can only move this time further away, so
         an old value may be too early, but never too late. It must be recalculated when the voters change."""
         self._cut_off_at = self.quorum_contact_at() + self.timing.lease_timeout_s
         return self._cut_off_at
@@ -1397,7 +1428,8 @@ class Core:
         self._renew_cut_off()
 
     def _dismiss_removed(self, now: float) -> None:
-        """Drops removed members once they know the commit index of their removal, or no longer answer. So they start no election."""
+        """Drops removed members once they know the commit index of their removal, or no longer respond. Informing them first keeps them
+        from starting an election."""
         for peer in [peer for peer, progress in self._progress.items() if progress.leaving_at is not None]:
             progress = self._progress[peer]
             assert progress.leaving_at is not None

@@ -1,7 +1,8 @@
-"""Reads that wait for proof of leadership (thesis section 6.4).
+"""The leader's queue of reads that wait for proof of its leadership: Raft's ReadIndex (thesis section 6.4).
 
-A read takes the commit index at its arrival. Then it waits until a quorum has answered a round that was sent *after* the arrival. A round
-serves exactly the reads that arrived before it was sent. While one round is in flight, new reads wait for the next one.
+A read takes the commit index at its arrival. Then it waits until a quorum has responded to a round (a numbered set of appends) that was
+sent *after* the arrival. A round serves exactly the reads that arrived before it was sent. While one round is in flight, new reads wait for
+the next one.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from collections.abc import Iterator
 from rostra.consensus.core.model import PeerId
 
 ReadContext = tuple[PeerId | None, int]
-"""The server that asked (None: this server), and its number for the read."""
+"""The server that requested the read (None for this server), and its number for the read."""
 
 
 class ReadQueue:
@@ -47,18 +48,19 @@ class ReadQueue:
         self._filling.append((context, commit_index))
 
     def round_sent(self, round_: int) -> None:
-        """A round is being sent. It serves all reads that wait now, and none that arrives later."""
+        """Records that a round is being sent. It serves all reads that wait now, and none that arrives later."""
         if self._filling:
             self._sent.append((round_, self._filling))
             self._filling = []
 
     def confirmed(self, round_: int) -> Iterator[tuple[ReadContext, int]]:
-        """A quorum has answered ``round_``, which confirms every earlier round too. Yields (context, index) of each confirmed read."""
+        """Removes and yields the context and index of each read that ``round_`` confirms. A quorum's response to a round confirms every
+        earlier round too."""
         while self._sent and self._sent[0][0] <= round_:
             yield from self._sent.popleft()[1]
 
     def fail(self) -> list[ReadContext]:
-        """Leadership was lost: removes and returns all reads, which get no index."""
+        """Removes and returns all reads, which get no index. Called when leadership is lost."""
         contexts = self.take_early()
         contexts += [context for context, _ in self._filling]
         contexts += [context for _, reads in self._sent for context, _ in reads]

@@ -1,4 +1,4 @@
-"""The effects that the core asks of its driver, and the limits of the core."""
+"""The output and the limits of the Raft core. The core does no I/O: it returns its effects as a ``Ready``, and its driver performs them."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class Ready(Struct, frozen=True):
     messages: Sequence[Message]  # 1. send
     write: Write | None  # 2. pass to the storage thread; call Core.persisted(write.number) when it is on disk
     snapshots: Sequence[tuple[PeerId, SnapshotMeta]]  # 3. start to send; call Core.snapshot_sent(peer, delivered=...) at the end
-    restored: SnapshotMeta | None  # 4. the log now begins after this snapshot: the state machine must load it
+    restored: SnapshotMeta | None  # 4. the log now starts after this snapshot: the state machine must load it
     deliverable_index: int  # 5. deliver committed entries up to this index to the state machine
-    reads: Sequence[ReadResult]  # 6. answer the readers
+    reads: Sequence[ReadResult]  # 6. respond to the readers
     events: Sequence[Event]  # 7. log and count
     again: bool = False  # call ready() again now: there may be more effects. Otherwise there are none before the next input
 
@@ -41,12 +41,12 @@ class Options(Struct, frozen=True):
       the leader repeats.
     - ``max_uncommitted_bytes``: a leader refuses proposals (``Busy``).
     - ``trailing_logs``: the number of entries before a snapshot that are kept for peers that are slightly behind.
-    - ``log_bytes``: entries of this size after a small snapshot call for the next one. It also limits the trailing entries (``retention``).
+    - ``log_bytes``: after a small snapshot, this many bytes of entries trigger the next. It also limits trailing entries (``retention``).
     - ``cached_bytes``: the size of the stable entries that are kept in memory. Older entries are read from the store.
     - ``command_level``: the newest command level that this version understands. A cluster with a newer level is refused.
-    - ``grants_from``: a follower that would ask the leader this often in a second for the index of a default read wants a read grant.
-    - ``grant_s``: a grant is not longer. So a follower that dies delays writes for about as long.
-    - ``max_delay_s``: a leader keeps back for at most this long what nobody waits for (``pacing``).
+    - ``grants_from``: from this many default reads per second, a follower requests a read grant: a lease to serve them locally.
+    - ``grant_s``: the maximum length of a grant. A follower that dies delays writes for about as long.
+    - ``max_delay_s``: how long a leader may delay messages that no request waits for (``pacing``).
     """
 
     max_append_bytes: int = 256 * 1024

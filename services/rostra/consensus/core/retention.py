@@ -1,4 +1,4 @@
-"""How large the log may grow: when its size calls for a snapshot, and how much of it stays after one (docs/design/consensus.md).
+"""Decides when the Raft log's size triggers a snapshot, and how much of the log is retained after one (docs/design/consensus.md).
 
 All limits follow from one number, the *allowance*: the size of the latest snapshot, but at least ``Options.log_bytes``. So a large state is
 written again only after as many bytes of entries, and the disk holds a small multiple of the state.
@@ -14,23 +14,24 @@ from rostra.consensus.core.progress import Progress
 from rostra.consensus.core.ready import Options
 
 MARGIN_BYTES: Final = 32 * 1024**2
-"""Free disk space beside that for the next snapshot: for the reserve of the store, and for the entries that arrive meanwhile."""
+"""The free disk space needed in addition to the next snapshot: for the store's reserve, and for the entries that arrive meanwhile."""
 WORTH_BYTES: Final = 1024**2
 """A snapshot that replaces fewer bytes of entries is not taken to make room."""
 
 
 def is_short(free_bytes: float, snapshot_bytes: int, unsaved_bytes: int) -> bool:
-    """Whether the next snapshot may soon not fit on the disk. It is about as large as the latest one and the entries since, at most."""
+    """Whether the next snapshot may soon not fit on the disk. At most, it is about as large as the latest snapshot plus the entries
+    since."""
     return free_bytes < snapshot_bytes + unsaved_bytes + MARGIN_BYTES
 
 
 def due_bytes(options: Options, snapshot_bytes: int, *, short: bool) -> int:
-    """The size of the entries after the latest snapshot at which the next one is due."""
+    """Returns the size of the entries after the latest snapshot at which the next one is due."""
     return snapshot_bytes // 4 if short else _allowance(options, snapshot_bytes)
 
 
 def compaction_index(log: Log, options: Options, snapshot_index: int, snapshot_bytes: int, peers: Iterable[Progress]) -> int:
-    """The last entry to remove after a snapshot.
+    """Returns the last entry to remove after a snapshot.
 
     Trailing entries stay for peers that are slightly behind, up to half the allowance. A peer that is receiving an earlier snapshot, or is
     catching up after one, would need another one without the entries after it. They stay too, up to twice the allowance."""

@@ -13,7 +13,7 @@ class Timing(Struct, frozen=True):
     - ``heartbeat_timeout_s``: the minimum election timeout of the thesis. A follower starts an election after a random time between one and
       two timeouts without a message from a leader. It grants no vote before one timeout has passed.
     - ``election_timeout_s``: the maximum duration of an election, and of a leadership transfer.
-    - ``lease_timeout_s``: a leader steps down if no quorum has answered it for this long.
+    - ``lease_timeout_s``: a leader steps down if no quorum has responded to it for this long.
     """
 
     heartbeat_timeout_s: float = 0.5
@@ -27,7 +27,8 @@ class Timing(Struct, frozen=True):
 
 
 READ_PATIENCE_S: Final = 0.02
-"""A read round first goes only to as many peers as a quorum needs. After this time without their responses, it goes to all peers."""
+"""A read round, which confirms the leadership for waiting reads, first goes only to as many peers as a quorum needs. After this time
+without their responses, it goes to all peers."""
 LEARNER_TIMEOUT_S: Final = 5.0
 """A server without a vote forgets a leader that is silent for this long. It is the heartbeat timeout of the highest ``raft_multiplier``,
 because a dev agent's own timeout is no longer than the heartbeat interval of a server with default settings."""
@@ -36,7 +37,7 @@ MAX_DELAY_S: Final = 0.02
 
 
 def scaled_timing(multiplier: int) -> Timing:
-    """The timeouts for a ``raft_multiplier`` (1 to 10; Consul's default is 5).
+    """Returns the timeouts for a ``raft_multiplier`` (1 to 10; Consul's default is 5).
 
     Consul's heartbeat timeout is 1 s times the multiplier. rostra's is half of that, since a follower waits up to twice the timeout before
     it starts an election, and a killed leader must be replaced within 1.5 s at a multiplier of 1.

@@ -1,4 +1,4 @@
-"""The log on an etcd cluster that the user already runs.
+"""The etcd backend: keeps the replicated log in an etcd cluster that the user already runs, instead of in Raft.
 
 The log:
 
@@ -7,12 +7,12 @@ The log:
 ``state``        what this server knows of the cluster, as read from etcd
 ``bootstrap``    the first transaction of a cluster
 ``follow``       catches up with the log, and watches it
-``clocks``       the time and the date for batches; the comparison of wall clocks
+``clocks``       timestamps for batches, and detection of clock skew
 ``write``        group commit
 ``reads``        linearizable reads
-``servers``      whether this server reaches the others, and is of their cluster
+``servers``      whether this server can reach the other servers, and belongs to their cluster
 ``office``       the lease of a server, and leadership
-``levels``       the level of commands that the log may hold
+``levels``       the highest command level (format version) that the log may hold
 ``snapshots``    snapshots in etcd, and trimming
 
 The services on top of it:
@@ -20,18 +20,18 @@ The services on top of it:
 ``driver``       one server as a whole; implements ``Engine``
 ``machines``     the attached state machines
 ``membership``   the servers, for operators
-``troubles``     reports what ``driver`` and ``health`` find
-``role``         the role, in the place of ``rostra.consensus.raft.role``
-``visitor``      reads the log, and gives an empty one its first command, before the role starts
+``troubles``     reports the persistent problems that ``driver`` and ``health`` detect
+``role``         the role, used instead of ``rostra.consensus.raft.role``
+``visitor``      reads the log before the role starts, and appends the first command to an empty log
 
 The calls to etcd:
 
 ``access``       the calls that this package needs
 ``methods``      etcd's methods, and how to write requests
-``failures``     what a failed call says about its request
+``failures``     classifies failed calls by whether the request may have been applied
 ``watching``     one watch on one member
 ``member``       the channel to one member
-``login``        user, password and the token for them
-``members``      calls to the etcd cluster, through whichever member answers
+``login``        authenticates to etcd, and renews the token
+``members``      calls to the etcd cluster, through whichever member responds
 ``health``       versions, and the size of the database: metrics and warnings
 """

@@ -1,4 +1,4 @@
-"""The calls to etcd that this package needs. ``Members`` provides them."""
+"""The interface through which the etcd backend calls etcd. ``Members`` implements it, with retries across the etcd members."""
 
 from __future__ import annotations
 
@@ -13,35 +13,37 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.etcd import wire_pb2
 
 MAX_RESPONSE_BYTES: Final = 384 << 20
-"""More than ``log.PAGE`` batches of the largest size. gRPC's own limit is 4 MiB."""
+"""Large enough for a full page (``log.PAGE``) of batches of the maximum size. gRPC's default limit is 4 MiB."""
 
 
 def connect_member(endpoint: str, credentials: grpc.ChannelCredentials | None = None) -> aio.Channel:
-    """A channel for ``Members``, to HOST:PORT."""
+    """Opens a channel to the etcd member at HOST:PORT, for use by ``Members``."""
     return connect_outside(endpoint, credentials, max_response_bytes=MAX_RESPONSE_BYTES)
 
 
 class Changes(Protocol):
-    """A watch that has begun."""
+    """An open watch on etcd."""
 
     async def read(self) -> wire_pb2.WatchResponse:
-        """The next changes."""
+        """Waits for the next changes and returns them."""
         ...
 
     def give_up(self) -> None:
-        """Ends the watch: ``read`` raises ``Unavailable``."""
+        """Cancels the watch, so that ``read`` raises ``Unavailable``."""
         ...
 
 
 class Access(Protocol):
-    """A request that changes something may be carried out more than once. The errors are those of ``Members``."""
+    """The calls to etcd. A request that changes something may be applied more than once. The methods raise the errors that ``Members``
+    lists."""
 
     answered_at: float
-    """When etcd last answered, by the clock of the event loop."""
+    """When etcd last responded, by the clock of the event loop."""
     refusal: str
-    """Why etcd has refused this server's user. It stays until a caller empties it."""
+    """The reason why etcd rejected this server's user, or an empty string. It stays set until a caller clears it."""
     is_stuck: bool
-    """Whether etcd has answered no call about keys within the hold time, nor since. It may still renew leases."""
+    """Whether a key request timed out after the full hold time (``HOLD_S``), and etcd has responded to no key request since. A stuck etcd
+    may still renew leases."""
 
     async def range(self, request: wire_pb2.RangeRequest, *, within_s: float = HOLD_S) -> wire_pb2.RangeResponse: ...
 

@@ -1,4 +1,5 @@
-"""The beginning of a log: the cluster ID and the first entry, in one transaction. Of several servers that try, one succeeds."""
+"""Builds the etcd transactions that create a new log. The cluster ID and the first entry are written in one transaction, so if several
+servers try, exactly one succeeds."""
 
 from __future__ import annotations
 
@@ -11,8 +12,11 @@ FIRST_TERM = 1
 
 
 def create_request(keys: Keys, cluster: Cluster, nonce: bytes, now_ns: int, *, first_index: int = 1) -> wire_pb2.TxnRequest:
-    """Begins a log at ``first_index``. A log that takes the place of another one continues its indexes, so that no client sees them fall.
-    Then an empty snapshot covers what is before."""
+    """Returns the transaction that creates a log starting at ``first_index``.
+
+    A log that replaces another one continues its indexes, so that no client sees them decrease. An empty snapshot then covers the earlier
+    indexes.
+    """
     batch = Batch(nonce, FIRST_TERM, now_ns, cluster.level, EntryKind.NO_OP, [b""])
     writes = [put(keys.cluster, encode_record(cluster)), put(keys.log(first_index), encode_batch(batch))]
     if first_index > 1:
@@ -31,5 +35,5 @@ def create_request(keys: Keys, cluster: Cluster, nonce: bytes, now_ns: int, *, f
 
 
 def name_request(keys: Keys, cluster: Cluster) -> wire_pb2.TxnRequest:
-    """Gives a log whose cluster ID was deleted another one."""
+    """Returns the transaction that gives a new cluster ID to a log whose ID was deleted."""
     return transaction([is_missing(keys.cluster)], [put(keys.cluster, encode_record(cluster))])

@@ -1,5 +1,9 @@
-"""The time and the date for this server's batches, and the comparison of its wall clock with that in other servers' batches
-(docs/design/consensus.md#time)."""
+"""Supplies the timestamps for the batches of entries that this server appends, and detects clock skew (docs/design/consensus.md#time).
+
+The log has a *time*, which advances monotonically, and a *date*, which is the leader's wall clock as recorded in no-op entries. Each batch
+also carries the wall clock of the server that wrote it. If this server's clock differs too much from that, it reports the problem
+``clock_off``.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from rostra.consensus.etcd.state import State
 
 
 class Clocks:
-    """Any server may append. The methods for batches return the time of the log and the wall clock, in nanoseconds."""
+    """The clocks of one server. Every server needs them, because any server may append."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -19,10 +23,10 @@ class Clocks:
         self._own_nonce = self._seen_nonce = b""
         self._check = ClockCheck(SERVER_PATIENCE_S)
         self._other_s: float | None = None
-        """The wall clock in the last batch of another server, less the monotonic clock of this one."""
+        """The wall clock in the last batch from another server, minus this server's monotonic clock at that moment."""
 
     def follow(self) -> None:
-        """Takes the last batch of the log, if it is new and of another server."""
+        """Sets the log time from the last batch and compares wall clocks, if that batch is new and comes from another server."""
         log = self._state.log
         if log.last is None or log.last.nonce == self._seen_nonce:
             return
@@ -35,29 +39,30 @@ class Clocks:
             self._check.compare(time.time() - now - self._other_s, now)
 
     def for_commands(self, nonce: bytes) -> tuple[int, int]:
-        """The times for a batch of commands that is made now."""
+        """Returns the log time and the wall clock, in nanoseconds, for a batch of commands that is created now."""
         self.follow()
         self._own_nonce = nonce
         return self._clock.time_ns(time.monotonic()), time.time_ns()
 
     def for_no_op(self, nonce: bytes) -> tuple[int, int]:
-        """The times for a no-op that is made now."""
+        """Returns the log time and the wall clock, in nanoseconds, for a no-op entry that is created now."""
         _, wall_ns = self.for_commands(nonce)
         return self._clock.state_date(wall_ns, time.monotonic()), wall_ns
 
     def needs_date(self) -> bool:
-        """As ``LogClock.needs_date``."""
+        """Whether the date must be recorded in the log again (see ``LogClock.needs_date``)."""
         return self._clock.needs_date(time.time_ns(), time.monotonic())
 
     def forget_date(self) -> None:
-        """As ``LogClock.forget_date``."""
+        """Forgets the recorded date, so that it is recorded again (see ``LogClock.forget_date``)."""
         self._clock.forget_date()
 
     def look(self, *, leads: bool) -> None:
-        """Ends ``clock_off`` without a new batch. Only batches begin it: the last one may have been late."""
+        """Clears ``clock_off`` if this server is the leader or the clocks agree again, without waiting for a new batch. It never raises the
+        problem: the last batch may just have arrived late, so only new batches do that."""
         if leads or self._other_s is None or abs(time.time() - time.monotonic() - self._other_s) <= BOUND_S:
             self._check.end()
 
     def close(self) -> None:
-        """Ends ``clock_off``."""
+        """Clears the problem ``clock_off``."""
         self._check.end()

@@ -1,7 +1,9 @@
-"""One server of the log in etcd (implements ``Engine``).
+"""Runs one server of the etcd backend: follows the log, appends commands, serves reads and tracks the leader (implements ``Engine``).
 
-A command goes to the leader while a stream to it is open, because two servers that append at the same time disturb each other. Otherwise
-this server appends it. So the death of a leader stops no writes.
+A command is forwarded to the leader while a stream to the leader is open, because concurrent appends from two servers make each other's
+transactions fail. Otherwise this server appends the command itself. So writes continue when the leader dies.
+
+A server may use the log only after it is *admitted*, that is, once it has checked that the log does not belong to another cluster.
 """
 
 from __future__ import annotations
@@ -41,14 +43,14 @@ from rostra.errors import Conflict, NoLeader, NotLeader, RostraError, Timeout, U
 log = logging.getLogger("rostra.consensus")
 
 DUTIES_S: Final = 0.5
-"""Interval of the checks for a snapshot and a silent etcd."""
+"""Interval of the periodic checks, such as whether a snapshot is due and whether etcd still responds."""
 UNKNOWN_END: Final = 2**63
-"""An index that no state reaches."""
+"""The ``needed_index`` while the end of the log is unknown. No state machine ever reaches it."""
 NOBODY: Final = Leadership(0, None, "", "", is_leader=False)
 
 
 class EtcdConsensus:
-    """Any task of the same event loop may call any method except ``run``."""
+    """One server of the log in etcd. Any task of the same event loop may call any method except ``run``."""
 
     def __init__(
         self,
@@ -88,7 +90,7 @@ class EtcdConsensus:
         self._seen_history = ("", 0)
 
     async def run(self) -> None:
-        """Serves until cancelled. Raises a group with ``Unsupported`` or ``Conflict`` if this server must not go on."""
+        """Serves until cancelled. Raises a group with ``Unsupported`` or ``Conflict`` if this server must stop."""
         self._started_at = asyncio.get_running_loop().time()
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -105,11 +107,11 @@ class EtcdConsensus:
             self.state_machines.close()
 
     def _changed(self) -> None:
-        """The state has changed. Called after each batch, so it does little."""
+        """Reacts to a change of the state that was read from etcd. It is called after each batch, so it must be cheap."""
         state = self.view
         if (history := (state.cluster_id, state.gaps)) != self._seen_history:
             if self._seen_history[0]:
-                self.state_machines.detach_all()  # they ask for the cluster and for their place in its log, and begin anew
+                self.state_machines.detach_all()  # they attach again, which rechecks their cluster and log position
             self._seen_history = history
             if state.is_admitted:
                 self._admitted.set()
@@ -120,11 +122,12 @@ class EtcdConsensus:
         self.state_machines.check(asyncio.get_running_loop().time(), leads=self.leadership.is_leader)
 
     def watch_anew(self) -> None:
-        """Ends the watch on etcd without a warning, and begins another one."""
+        """Closes the watch on etcd without logging a warning, and starts a new one."""
         self._follower.catch_up_again()
 
     def _update_leadership(self) -> None:
-        """A server that cannot use etcd or the leader names no leader, so that its clients look for a better server."""
+        """Recomputes and publishes the current leader. A server that cannot use etcd or cannot reach the leader reports no leader, so that
+        its clients move to a better server."""
         state, leader, leads = self.view, self.view.leader, self._office.leads
         if leader is not None:
             self._vacant_since = asyncio.get_running_loop().time()
@@ -164,7 +167,7 @@ class EtcdConsensus:
                     await self._office.resign()
 
     def troubles(self) -> dict[str, str]:
-        """The details of this server's troubles, by kind."""
+        """Returns this server's persistent problems (troubles), which ``rostra status`` shows, as a map from kind to details."""
         state, entrance, found = self.view, self._entrance, {}
         silent_s = asyncio.get_running_loop().time() - max(self._access.answered_at, self._started_at)
         if self._access.refusal:
@@ -181,12 +184,12 @@ class EtcdConsensus:
             if entrance.stays_out:
                 waits += " It stays out after rostra leave. To return, keep its data, and run rostra join or restart it with -rejoin."
             found["other_cluster" if entrance.stranger else "cut_off"] = unmet + waits
-        elif self.contacts.is_cut_off and self.contacts.reason and not found:  # else its list of servers may be old
+        elif self.contacts.is_cut_off and self.contacts.reason and not found:  # if etcd has a problem, the server list may be outdated
             found["cut_off"] = f"Here, {self.contacts.reason}."
         return found
 
     async def _keep_date(self) -> None:
-        """Appends the date when the leader's wall clock was set."""
+        """On the leader, records the date in the log again whenever the wall clock has been changed."""
         while True:
             await asyncio.sleep(DUTIES_S)
             leadership = self._leadership.value
@@ -198,8 +201,11 @@ class EtcdConsensus:
                     self._clocks.forget_date()
 
     def _is_fit_to_lead(self) -> bool:
-        """A server with a hindrance leaves the office to others for ``primary_grace_s``. If that is infinite, it needs no state machine.
-        A server that is cut off never stands."""
+        """Whether this server may campaign for leadership now.
+
+        A partitioned server never may. A server that has no primary state machine, or is failing to make progress, leaves the election to
+        the others for ``primary_grace_s``. If that grace period is infinite, a leader needs no state machine.
+        """
         if self.contacts.is_cut_off:
             return False
         grace_s, vacant_s = self._limits.primary_grace_s, asyncio.get_running_loop().time() - self._vacant_since
@@ -238,7 +244,7 @@ class EtcdConsensus:
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
     ) -> asyncio.Future[list[Outcome]] | None:
         """As ``Engine.propose_if_leader``. Also appends the commands if this server does not lead, but has no stream to the leader.
-        Commands for one term need ``propose``: the other servers are asked first."""
+        Commands with ``only_in_term`` need ``propose``, which first confirms that this server can reach the others."""
         self._require_log()
         if not self.view.cluster_id:
             raise NoLeader
@@ -259,14 +265,15 @@ class EtcdConsensus:
             raise NoLeader from None
 
     def _require_log(self) -> None:
-        """Refuses what would wait in vain."""
+        """Raises ``NoLeader`` immediately if this server cannot use the log, so that the request does not wait for its timeout."""
         if self.view.is_restored:
             raise NoLeader("No cluster leader: etcd was restored from an older backup (see the log of the server)")
         if not self.view.is_admitted and (self._entrance.stranger or self._entrance.awaited):
             raise NoLeader("No cluster leader: this server has not met the servers of its log in etcd (run rostra status on it)")
 
     def _reachable_leader(self, forwarded_by: str) -> PeerId | None:
-        """The leader, if it is another server with an open stream."""
+        """Returns the leader to forward to, if it is another server and the stream to it is open. Returns None otherwise, and for commands
+        that were already forwarded."""
         leader = self._leadership.value
         if forwarded_by or leader.is_leader or leader.leader is None:
             return None
@@ -275,7 +282,7 @@ class EtcdConsensus:
     # -- reads -------------------------------------------------------------------------------------------------------
 
     def read_at_once(self, mode: ReadMode) -> int:
-        """Always 0: etcd has to be asked."""
+        """Always returns 0, because a read index requires a request to etcd."""
         return 0
 
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
@@ -328,15 +335,19 @@ class EtcdConsensus:
 
     @property
     def last_contact_s(self) -> float:
-        """Seconds since etcd answered this server: 0 on the leader."""
+        """Seconds since etcd last responded to this server. Always 0 on the leader."""
         if self._leadership.value.is_leader:
             return 0.0
         return asyncio.get_running_loop().time() - self._access.answered_at
 
     @property
     def needed_index(self) -> int:
-        """As ``Engine.needed_index``. etcd may renew leases while this server cannot read the log, whose end is then unknown. If etcd
-        has not answered since either, the end at its last response is known."""
+        """The index that a state machine must have applied to be as fresh as ``last_contact_s`` says.
+
+        etcd may keep renewing leases while this server cannot read the log. The end of the log is then unknown, and the result is
+        ``UNKNOWN_END``. If etcd has not responded at all since the end was last known, that end is still correct for the time of the last
+        contact.
+        """
         is_known = self._knows_end or self._access.answered_at <= self._knew_end_at + DUTIES_S
         return self.view.log.last_index if is_known else UNKNOWN_END
 
@@ -352,7 +363,7 @@ class EtcdConsensus:
         return "leader" if self._leadership.value.is_leader else "follower"
 
     def stats(self) -> Mapping[str, str]:
-        """As ``Engine.stats``, and ``engine``."""
+        """Returns the values of ``Engine.stats``, plus the key ``engine``."""
         state, held, newest = self.view, self.view.log, self.view.newest
         applied, contact_s = self.state_machines.applied_index, self.last_contact_s
         return {

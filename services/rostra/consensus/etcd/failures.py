@@ -1,4 +1,7 @@
-"""What a failed call to etcd says about its request. Only some failures prove that nothing was done."""
+"""Classifies failed calls to etcd, so that callers know whether the request may have been applied and whether to retry it.
+
+Only some failures prove that etcd did nothing.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +15,15 @@ from rostra.errors import Unavailable, UnknownOutcome
 
 
 class Declined(Unavailable):
-    """etcd refused the request and did nothing. It will say the same again until somebody changes the cause."""
+    """etcd refused the request and did nothing. A retry fails in the same way until the cause is fixed."""
 
 
 class OutOfSpace(UnknownOutcome):
-    """The database has reached its quota. etcd takes no writes and no new leases, but reads, deletions and keep-alives.
+    """The database has reached its quota. etcd rejects writes and new leases, but still serves reads, deletions and keep-alives.
 
-    This is no refusal: etcd carries out the requests that cross the quota, and answers them with the same error. The request is over,
-    though, so a read shows what it did."""
+    The error does not prove that nothing was written: etcd applies the requests that cross the quota, and returns the same error for them.
+    The request is no longer in progress, though, so a read shows whether it was applied.
+    """
 
 
 class Forbidden(Declined):
@@ -31,7 +35,7 @@ class TooLarge(Declined):
 
 
 class Compacted(Declined):
-    """The revision that was asked for is forgotten. ``revision`` is the oldest that can be read; 0 if etcd did not say."""
+    """The requested revision was removed by compaction. ``revision`` is the oldest one that can be read, or 0 if etcd did not report it."""
 
     def __init__(self, message: str, revision: int = 0) -> None:
         super().__init__(message)
@@ -39,27 +43,27 @@ class Compacted(Declined):
 
 
 class Finding(Enum):
-    """What to do after a failure."""
+    """What a failure means for the request, and what to do next."""
 
     REFUSED = auto()
-    """Nothing was done. Tell the caller."""
+    """Nothing was done. Report the error to the caller."""
     LOGIN = auto()
-    """Nothing was done, because the token is missing or no longer valid. Log in and repeat."""
+    """Nothing was done, because the token is missing or no longer valid. Log in and retry."""
     NOT_DONE = auto()
-    """Nothing was done, for a reason that passes. Repeat."""
+    """Nothing was done, and the cause is temporary. Retry."""
     OVER = auto()
-    """The request may have been carried out, but will not be later. Tell the caller."""
+    """The request may have been applied, but is no longer in progress. Report the error to the caller."""
     OPEN = auto()
-    """The request may have been carried out, or may still be. Repeat, if that is harmless."""
+    """The request may have been applied, or may still be applied later. Retry if that is harmless."""
 
 
 _RESPONSE: Final = "etcdserver: "
-"""Every error text of etcd begins like this. Other texts are gRPC's, also with the same codes."""
+"""The prefix of every error text from etcd. Other texts come from gRPC, which uses the same status codes."""
 _LOGIN: Final = ("invalid auth token", "user name is empty", "revision of auth store is old")
 _PASSING: Final = ("too many requests", "no leader")
 _NEVER_SENT: Final = "failed to connect to all addresses"
 _TOO_LARGE: Final = "grpc: received message larger than max"
-"""From etcd's gRPC, which reads no request far above the limit. Ours words it differently."""
+"""The error of etcd's gRPC server, which does not even read a request far above the limit. Our gRPC library uses a different text."""
 _WRONG_LOGIN: Final = "authentication failed"
 _FULL: Final = "space exceeded"
 _REFUSALS: Final[Mapping[type[Declined], Sequence[str]]] = {
@@ -68,11 +72,11 @@ _REFUSALS: Final[Mapping[type[Declined], Sequence[str]]] = {
     Compacted: ("has been compacted",),
     Declined: ("lease not found", "too many operations"),
 }
-"""What etcd checks before it changes anything. No other error of it proves that."""
+"""The errors that etcd raises before it changes anything. No other etcd error proves that nothing was done."""
 
 
 class Failure(Exception):
-    """One attempt failed."""
+    """One failed attempt of a call to etcd."""
 
     def __init__(self, message: str, finding: Finding = Finding.OPEN) -> None:
         super().__init__(message)
@@ -80,7 +84,7 @@ class Failure(Exception):
 
     @classmethod
     def of(cls, error: aio.AioRpcError) -> Failure:
-        """The failure that gRPC reports. In doubt, the request may have been carried out."""
+        """Classifies a gRPC error. Unless the error proves otherwise, the request may have been applied."""
         text = error.details() or error.code().name
         if text.startswith(_TOO_LARGE):
             return cls(text, Finding.REFUSED)
@@ -90,7 +94,7 @@ class Failure(Exception):
 
     @classmethod
     def told(cls, text: str) -> Failure:
-        """The failure for an error text of etcd."""
+        """Classifies an error text from etcd."""
         reason = text.rpartition(_RESPONSE)[2]
         if reason in _LOGIN:
             return cls(reason, Finding.LOGIN)
@@ -102,16 +106,16 @@ class Failure(Exception):
 
     @property
     def is_final(self) -> bool:
-        """Whether etcd has answered, and a repetition would get the same response."""
+        """Whether etcd responded, and a retry would get the same error."""
         return self.finding in (Finding.REFUSED, Finding.OVER)
 
     @property
     def is_wrong_login(self) -> bool:
-        """Whether etcd does not know the user with this password."""
+        """Whether etcd rejected the user name or the password."""
         return _WRONG_LOGIN in str(self)
 
     def error(self) -> Unavailable:
-        """The error for the caller, after a final failure."""
+        """Returns the error to raise to the caller after a final failure."""
         kind = OutOfSpace if self.finding is Finding.OVER else _refusal(str(self)) or Declined
         return kind(f"etcd refuses: {self}")
 

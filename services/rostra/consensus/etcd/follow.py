@@ -1,7 +1,7 @@
-"""Follows the log in etcd: reads up to its end, then watches it.
+"""Keeps this server's copy of the log up to date: reads the log in etcd up to its end, then watches for new batches of entries.
 
-Batches also come with the responses to writes and reads, often before the watch reports them. ``take`` adds each once, whichever way it
-comes.
+Batches also arrive in the responses to writes and reads, often before the watch reports them. ``take`` adds each batch exactly once,
+whichever way it arrives.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from rostra.etcd import wire_pb2
 log = logging.getLogger("rostra.consensus")
 
 RESTORED_S: Final = 1.0
-"""Pause between two looks at an etcd that was restored from an older backup."""
+"""Polling interval after etcd was found to be restored from an older backup."""
 
 
 class Follower:
@@ -50,11 +50,11 @@ class Follower:
 
     @property
     def is_following(self) -> bool:
-        """Whether the log has reached its end in etcd, and a watch brings what is appended."""
+        """Whether this server has read the whole log, and a watch delivers new batches."""
         return self.state.is_current and self._changes is not None
 
     async def caught_up(self) -> None:
-        """Waits until the log can be appended to. That needs its end."""
+        """Waits until this server has read the log to its end, which it must do before it can append."""
         while not self.state.is_current:
             self._caught_up.clear()
             await self._caught_up.wait()
@@ -66,12 +66,13 @@ class Follower:
                 self.state.take_batches(kvs, is_proven=is_proven)
             except Unproven:
                 await self.read_to_end(HOLD_S)
-        except (Behind, RostraError):  # ``run`` then finds the same, and reports it
+        except (Behind, RostraError):  # ``run`` then hits the same error, and reports it
             self.catch_up_again()
         self.on_change()
 
     async def read_to_end(self, within_s: float) -> bool:
-        """Takes all batches that etcd has now. Returns False if this server must catch up first. Raises the errors of ``Access``."""
+        """Reads and adds all batches that etcd has now. Returns False if this server must catch up first. Raises the errors of
+        ``Access``."""
         state = self.state
         while state.is_current:  # else the log may have a hole
             response = await self._access.txn(read_request(state.keys, state.log), within_s=within_s)
@@ -89,24 +90,24 @@ class Follower:
         """Adds a batch that this server has just appended, unless the watch was faster."""
         try:
             self.state.take_batch(first, batch, value)
-        except (Behind, Unsupported):  # ``run`` then finds the same, and raises it
+        except (Behind, Unsupported):  # ``run`` then hits the same error, and raises it
             self.catch_up_again()
         self.on_change()
 
     def catch_up_again(self) -> None:
-        """Ends the watch, and compares the end of this log with etcd before the next one."""
+        """Cancels the watch. Before ``run`` starts the next one, it compares the end of the local log with etcd."""
         self.state.is_current = False
         if self._changes is not None:
             self._changes.give_up()
 
     async def run(self) -> None:
-        """Follows until cancelled. Raises ``Unsupported`` if the log may hold commands that this version does not know."""
+        """Follows the log until cancelled. Raises ``Unsupported`` if the log may hold commands that this version does not know."""
         while True:
             try:
                 await self._catch_up()
                 await self._watch()
             except (Behind, Compacted):
-                pass  # no fault: the next round reads the log again, from a snapshot if its beginning is gone
+                pass  # not a fault: the next iteration reads the log again, from a snapshot if it was trimmed
             except Restored as error:
                 self._report_restored(error)
                 self.on_change()
@@ -144,8 +145,8 @@ class Follower:
         return max((decode_batch(kv).level for kv in found.kvs), default=self._level)
 
     async def _read_page(self) -> wire_pb2.TxnResponse:
-        """The next batches. After a failure fewer, at least two: the known one and the next. A busy etcd may be too slow for many large
-        ones."""
+        """Reads the next page of batches. After a failure the page shrinks, because a busy etcd may be too slow for many large batches. It
+        has room for at least two: the last known batch and the next one."""
         try:
             response = await self._access.txn(self.state.page_request(self._page))
         except RostraError:
@@ -163,7 +164,7 @@ class Follower:
                     try:
                         response = await self._changes.read()
                     except Unavailable:
-                        if not self.state.is_current:  # this server has ended the watch itself
+                        if not self.state.is_current:  # this server cancelled the watch itself
                             return
                         raise
                     self._back_off.reset()

@@ -1,6 +1,7 @@
-"""Watches over the etcd cluster: whether its members answer, their version, and how full the database is.
+"""Monitors the etcd cluster: whether its members respond, their versions, and how full the database is.
 
-etcd takes no more writes when its database has reached the quota, and only its administrator can change that. So the log warns before.
+The results go to metrics, the agent log and ``rostra status``. etcd rejects writes once its database reaches the quota, and only its
+administrator can fix that, so this module warns in advance.
 """
 
 from __future__ import annotations
@@ -25,14 +26,14 @@ log = logging.getLogger("rostra.consensus")
 
 INTERVAL_S: Final = 10.0
 LEAST_VERSION: Final = (3, 5, 14)
-"""In older versions, watches lose events after a compaction, and leases end early (etcd's CHANGELOG-3.5)."""
+"""In older versions, watches lose events after a compaction, and leases expire early (etcd's CHANGELOG-3.5)."""
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
-"""etcd's own default. Versions before 3.6 do not tell their quota."""
+"""etcd's own default. Versions before 3.6 do not report their quota."""
 MIB: Final = 1 << 20
 NO_SPACE: Final = "NOSPACE"
 """The name of the alarm that stops all writes."""
 WARN_AT: Final = 0.8
-"""Share of the quota. At this one, and at each further twentieth, there is one warning."""
+"""The fraction of the quota at which the first warning is logged. Another one follows at each further ``WARN_STEP``."""
 WARN_STEP: Final = 0.05
 UNKNOWN: Final = "unknown"
 
@@ -55,7 +56,7 @@ QUOTA: Final = _KnownGauge(
 
 
 class Health:
-    """``run`` asks every member from time to time."""
+    """The health of the etcd cluster. ``run`` polls the status of every member periodically."""
 
     def __init__(self, members: Members, interval_s: float = INTERVAL_S) -> None:
         self._members = members
@@ -65,9 +66,9 @@ class Health:
         self._reported: set[tuple[str, str]] = set()
         self._warned_at = 0.0
         self._missed: set[str] = set()
-        """The members that did not answer the last time."""
+        """The members that did not respond to the last poll."""
         self._down: set[str] = set()
-        """Those of them that did not answer the time before either."""
+        """The members that responded to neither of the last two polls."""
 
     async def run(self) -> None:
         """Runs until cancelled. Raises ``Unsupported`` if a member's version is too old when this server starts; later it only warns."""
@@ -99,13 +100,14 @@ class Health:
         return self._members.is_full or any(NO_SPACE in problem for status in self._found.values() for problem in status.errors)
 
     async def _try_space(self) -> None:
-        """etcd may not tell its alarms to this user. But it grants a lease only if it has space."""
+        """Checks whether a full etcd has space again, by requesting a lease. etcd grants one only if it has space, and may hide its alarms
+        from this user."""
         if self._members.is_full:
             with contextlib.suppress(Unavailable):
                 await self._members.lease_grant(1, within_s=STATUS_S)
 
     def troubles(self) -> dict[str, str]:
-        """The details of the troubles, by kind."""
+        """Returns the persistent problems (troubles) of the etcd cluster, as a map from kind to details."""
         found = {}
         if self._is_full:
             found["etcd_full"] = "" if self._fullest is None else f"It has {self._fullest.db_size / MIB:.1f} MiB."
@@ -114,7 +116,7 @@ class Health:
         return found
 
     async def _ask(self) -> None:
-        """Asks every member for its state."""
+        """Requests the status of every member."""
         endpoints = self._members.endpoints
         responses = await asyncio.gather(*map(self._members.status, endpoints), return_exceptions=True)
         found, refusing = {}, {}
@@ -156,7 +158,7 @@ class Health:
                 log.warning("the database of etcd is nearly full: compact and defragment it, or raise its quota", extra=size)
 
     def stats(self) -> Mapping[str, str]:
-        """For ``rostra info``."""
+        """Returns the etcd section of ``rostra info``."""
         fullest, age_s = self._fullest, asyncio.get_running_loop().time() - self._members.answered_at
         return {
             "answering": f"{self._answering} of {len(self._members.endpoints)} members",
@@ -173,7 +175,7 @@ class Health:
 
 
 def is_too_old(version: str) -> bool:
-    """Whether it is before ``LEAST_VERSION``. A version without numbers counts as new."""
+    """Whether the version is older than ``LEAST_VERSION``. A version that cannot be parsed counts as new enough."""
     numbers = re.match(r"(\d+)\.(\d+)\.(\d+)", version)
     return numbers is not None and tuple(map(int, numbers.groups())) < LEAST_VERSION
 

@@ -1,15 +1,15 @@
-"""The keys in etcd, and their values.
+"""The keys that the etcd backend stores in etcd, and the encoding of their values.
 
 ======================  ================================================================================
-``cluster``             the cluster ID, and the level of commands that the log may hold
-``leader``              the leader; ends with its lease
+``cluster``             the cluster ID, and the highest command level (format version) in the log
+``leader``              the leader; deleted when its lease expires
 ``log/FIRST INDEX``     a batch of entries; the index has 16 hexadecimal digits
-``server/NODE ID``      a running server; ends with its lease
+``server/NODE ID``      a running server; deleted when its lease expires
 ``snapshot``            the newest snapshot
 ``snapshot/ID/NUMBER``  a part of a snapshot's data
 ======================  ================================================================================
 
-All are below a prefix. Every server watches the range from ``cluster`` to ``snapshot``, which leaves out the data of snapshots. The small
+All keys share a prefix. Every server watches the range from ``cluster`` to ``snapshot``, which leaves out the data of snapshots. The small
 values are JSON, so that an administrator can read them with ``etcdctl``.
 """
 
@@ -27,13 +27,17 @@ Record = TypeVar("Record")
 
 NONCE_BYTES: Final = 12
 PART_BYTES: Final = 512 * 1024
-"""Maximum size of one part of a snapshot. By default, etcd takes requests of up to 1.5 MiB."""
+"""Maximum size of one part of a snapshot. By default, etcd accepts requests of up to 1.5 MiB."""
 
 
 class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Consecutive entries of one kind. The nonce is the same in every attempt to append them, and tells whether one succeeded. ``level``:
-    a server that does not understand commands of this level must not take the batch. ``clock_ms``: the wall clock of the server that made
-    it; versions before 0.4 skip it. ``after``: the nonce of the batch before it; versions before 0.5 skip it, and write none."""
+    """Consecutive log entries of one kind, stored under one key.
+
+    - ``nonce``: identifies the batch. It is the same in every attempt to append it, and so shows whether an attempt succeeded.
+    - ``level``: the command level. A server that does not understand this level must not accept the batch.
+    - ``clock_ms``: the wall clock of the server that created the batch. Versions before 0.4 ignore it.
+    - ``after``: the nonce of the previous batch. Versions before 0.5 neither read nor write it.
+    """
 
     nonce: bytes
     term: int
@@ -45,20 +49,20 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     after: bytes = b""
 
     def entries(self, first: int) -> list[Entry]:
-        """The entries, from the index that names the key."""
+        """Returns the entries, numbered from ``first``, the index in the batch's key."""
         term, time_ns, kind = self.term, self.time_ns, self.kind
         return [Entry(index, term, kind, time_ns, command) for index, command in enumerate(self.commands, first)]
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """``level``: the highest level of commands that the log may hold (docs/design/versions.md)."""
+    """The value of the ``cluster`` key. ``level`` is the highest command level that the log may hold (docs/design/versions.md)."""
 
     id: str
     level: int
 
 
 class Server(msgspec.Struct, frozen=True):
-    """A running server. ``process`` differs after each start, so that a restarted server is not taken for its predecessor."""
+    """A running server. ``process`` differs after each start, so that a restarted server is not mistaken for its predecessor."""
 
     node_id: str
     process: str
@@ -78,8 +82,11 @@ class Leader(msgspec.Struct, frozen=True):
 
 
 class Snapshot(msgspec.Struct, frozen=True):
-    """A complete snapshot of the state after ``index``. ``parts`` and ``crc32`` are those of its compressed data. ``log_from``: the first
-    index that the log still has; entries before it may be forgotten."""
+    """The description of a complete snapshot of the state after ``index``.
+
+    ``parts`` and ``crc32`` are the number of parts and the checksum of its compressed data. ``log_from`` is the first index that the log
+    still has; earlier entries may be deleted.
+    """
 
     id: str
     index: int
@@ -106,22 +113,22 @@ class Keys:
         self.watched_end = self.snapshot + b"\0"
 
     def log(self, first: int) -> bytes:
-        """The batch that begins with this index."""
+        """Returns the key of the batch that starts at this index."""
         return self.log_start + b"%016x" % first
 
     def first_index(self, key: bytes) -> int:
-        """The reverse of ``log``. Raises ``Conflict`` for a strange key."""
+        """Returns the index in a batch's key. Raises ``Conflict`` if the key is malformed."""
         try:
             return int(key[len(self.log_start) :], 16)
         except ValueError as error:
             raise _unreadable(key, error) from None
 
     def server(self, node_id: str) -> bytes:
-        """The server with this node ID."""
+        """Returns the key of the server with this node ID."""
         return self.servers_start + node_id.encode()
 
     def part(self, snapshot_id: str, number: int) -> bytes:
-        """A part of a snapshot, counted from 0."""
+        """Returns the key of one part of a snapshot. Parts are numbered from 0."""
         return self.parts_start + b"%s/%06d" % (snapshot_id.encode(), number)
 
 
@@ -131,7 +138,7 @@ _BATCH: Final = msgspec.msgpack.Decoder(Batch)
 
 
 def decode_batch(kv: wire_pb2.KeyValue) -> Batch:
-    """Raises ``Conflict`` if the value is none that rostra has written."""
+    """Decodes a batch. Raises ``Conflict`` if rostra did not write the value."""
     try:
         return _BATCH.decode(kv.value)
     except msgspec.MsgspecError as error:
@@ -139,7 +146,7 @@ def decode_batch(kv: wire_pb2.KeyValue) -> Batch:
 
 
 def decode_record(kv: wire_pb2.KeyValue, kind: type[Record]) -> Record:
-    """As ``decode_batch``, for the other keys."""
+    """Decodes the JSON value of any other key. Raises ``Conflict`` if rostra did not write the value."""
     try:
         return msgspec.json.decode(kv.value, type=kind)
     except msgspec.MsgspecError as error:

@@ -1,7 +1,7 @@
-"""The level of commands that the log may hold (docs/design/versions.md): raised by the first command that needs more.
+"""Raises the command level of the log in etcd when a command first needs a higher one (docs/design/versions.md).
 
-Each batch has the level. So a server of an older version that joins at the same moment takes no command that it does not understand: it
-ends with a message.
+The level is the version of the command format that every server must understand. Each batch records it. So a server of an older version
+that joins at the same moment never applies a command that it does not understand: it exits with a message instead.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from rostra.errors import NotReady, Unsupported
 
 
 async def raise_level(state: State, access: Access, level: int, understood: int) -> None:
-    """Raises the level if every running server understands it. Otherwise raises ``Unsupported``."""
+    """Sets the level of the log to ``level`` if every running server understands it. Otherwise raises ``Unsupported``."""
     while level > state.level:
         if state.cluster is None:
             raise NotReady("this server has not read the log in etcd yet")

@@ -1,16 +1,17 @@
-"""The log on this server, and the rule by which a batch is appended to the log in etcd.
+"""This server's in-memory copy of the log, and the transaction that appends a batch of entries to the log in etcd.
 
 **The append rule.** A batch is stored under the index of its first entry, in one transaction with two conditions: the last batch that this
-server knows is still there, and the key after it is free. So
+server knows is still there, and the key after it is free. As a result:
 
-- two servers cannot append at the same place: the other one finds the key taken, and gets the batch that took it
-- an attempt that was delayed on its way can never succeed later: its key is taken, or, once that is deleted, the batch before it is gone
-- no clock, lease or leader is needed.
+- Two servers cannot append at the same index. The slower one finds the key taken, and receives the batch that is stored there.
+- A delayed attempt can never succeed later. Either its key is taken or, once that key is trimmed, the batch before it is gone too.
+- No clock, lease or leader is needed.
 
-A batch is known by its nonce, never by its index or its revision: both repeat after etcd was restored from a backup.
+A batch is identified by its nonce, never by its index or its revision, because both repeat after etcd is restored from a backup.
 
-Terms grow along the log. A new leader appends an entry of its term together with the ``leader`` key. Each other batch has the term of the
-entry before it, and who appends it has seen that entry. So a command for one term is refused once another leader is elected.
+Terms increase along the log. A new leader appends an entry of its term together with the ``leader`` key. Every other batch has the term of
+the preceding entry, which the appending server has seen. So a command that is restricted to one term is refused once another leader is
+elected.
 """
 
 from __future__ import annotations
@@ -27,22 +28,23 @@ from rostra.consensus.etcd.methods import begins_with, get, is_missing, put, tra
 from rostra.etcd import wire_pb2
 
 PAGE: Final = 32
-"""Maximum number of batches in one answer. So many of the largest size must fit into the limit of the channel."""
+"""Maximum number of batches in one response. That many batches of the maximum size must fit into the channel's message limit."""
 HEAD_BYTES: Final = 32
-"""So much of an encoded batch has its nonce, its term and its time."""
+"""Length of the prefix of an encoded batch that contains its nonce, term and time."""
 
 
 class Behind(Exception):
-    """etcd no longer has the place where this server's log ends: entries were trimmed, or etcd was restored from a backup. The server must
-    catch up before it can go on."""
+    """etcd no longer has the batch at which this server's log ends, because the log was trimmed or etcd was restored from a backup. The
+    server must catch up before it can continue."""
 
 
 class Unproven(Behind):
-    """A batch of a version before 0.5 does not name the batch before it. Only a read under ``has_last`` shows that it follows this log."""
+    """It is not proven that a batch follows this server's log, because a version before 0.5 wrote it without the nonce of its predecessor.
+    Only a read with the ``has_last`` condition can prove it."""
 
 
 class Place(NamedTuple):
-    """The last batch of the log: its first index, its nonce, and the beginning of its value in etcd."""
+    """The last batch of the log: its first index, its nonce, and the first bytes of its value in etcd."""
 
     first: int
     nonce: bytes
@@ -56,7 +58,7 @@ class Log:
         self._entries: list[Entry] = []
         self._firsts: list[int] = []
         self._bytes_before: list[int] = []
-        """For each batch of ``_firsts``, the value of ``_bytes`` before it was taken."""
+        """For each batch of ``_firsts``, the value of ``_bytes`` before it was added."""
         self.last: Place | None = None
         self.base_index = 0
         self.base_term: int | None = 0
@@ -65,15 +67,15 @@ class Log:
         self.last_time_ns = 0
         self.last_clock_ms = 0
         self._bytes = 0
-        """The size of all entries that were ever taken."""
+        """The total size of all entries that were ever added."""
         self._sought = b""
         self.found: tuple[int, int] | None = None
-        """First index and term of the batch that ``seek`` named. None: it was not among those taken since."""
+        """The first index and the term of the batch that was passed to ``seek``, or None if that batch has not been added since."""
         self.has_skipped = False
-        """Whether the log continued after a gap since ``seek``, so that the batch may have been in there."""
+        """Whether the log has skipped entries since ``seek``. The tracked batch may have been among them."""
 
     def term(self, index: int) -> int | None:
-        """The term of an entry; None if the log does not have it, or does not know it."""
+        """Returns the term of an entry, or None if the log does not have the entry or does not know its term."""
         if index == self.base_index:
             return self.base_term
         return self._entries[index - self.base_index - 1].term if self.base_index < index <= self.last_index else None
@@ -86,7 +88,7 @@ class Log:
         return (entry.term, entry.time_ns) == (term, time_ns)
 
     def slice(self, low: int, high: int, *, max_bytes: int = 1 << 62, max_count: int = 1 << 30) -> Sequence[Entry]:
-        """Entries ``low <= index < high``, at least one, then as many as fit."""
+        """Returns the entries with ``low <= index < high``, as many as fit into the limits, but at least one."""
         assert self.base_index < low < high <= self.last_index + 1, (self.base_index, low, high, self.last_index)
         start = low - self.base_index - 1
         entries = self._entries[start : start + min(high - low, max_count)]
@@ -98,7 +100,8 @@ class Log:
         return entries
 
     def take(self, first: int, batch: Batch, value: bytes) -> bool:
-        """Adds the next batch, which etcd has as ``value``. Returns False if others are missing before it, or if it follows another one."""
+        """Adds the next batch, whose encoding in etcd is ``value``. Returns False if batches are missing before it, or if its predecessor
+        is not the last batch of this log."""
         if first != self.last_index + 1 or (self.last is not None and batch.after not in (b"", self.last.nonce)):
             return False
         entries = batch.entries(first)
@@ -114,11 +117,11 @@ class Log:
         return True
 
     def seek(self, nonce: bytes) -> None:
-        """Looks for the batch with this nonce among those that ``take`` adds, whichever way they come."""
+        """Starts to track the batch with this nonce. When that batch is added, from any source, its index and term are recorded."""
         self._sought, self.found, self.has_skipped = nonce, None, False
 
     def begin_at(self, first: int, base_term: int | None) -> None:
-        """Forgets everything. The next batch begins at ``first``, after an entry of ``base_term`` if that is known."""
+        """Drops all entries. The next batch starts at ``first``. ``base_term`` is the term of the entry before it, if known."""
         self._entries, self._firsts, self._bytes_before, self.last = [], [], [], None
         self.base_index = self.last_index = first - 1
         self.base_term = base_term
@@ -136,16 +139,17 @@ class Log:
             del self._firsts[:batches], self._bytes_before[:batches]
 
     def batch_start(self, index: int) -> int:
-        """The start of the last batch that begins at ``index`` or before it, as far as the log knows; else the start of the log."""
+        """Returns the first index of the last known batch that starts at or before ``index``, or the start of the log if there is none."""
         position = bisect_right(self._firsts, index)
         return self._firsts[position - 1] if position else self.base_index + 1
 
     def bytes_between(self, low: int, high: int) -> int:
-        """The size of the batches that begin after ``low``, and not after ``high``."""
+        """Returns the size of the batches that start after ``low`` and at or before ``high``."""
         return self._bytes_up_to(high) - self._bytes_up_to(low)
 
     def start_within(self, size: int, index: int) -> int:
-        """The start of the first batch from which the log up to ``index`` has at most ``size`` bytes; at the latest, that of its batch."""
+        """Returns the earliest batch start from which the log up to ``index`` has at most ``size`` bytes. The result is never later than
+        the start of the batch that contains ``index``."""
         position = bisect_left(self._bytes_before, self._bytes_up_to(index) - size)
         return min([*self._firsts[position : position + 1], self.batch_start(index)])
 
@@ -155,19 +159,19 @@ class Log:
 
 
 class Election(NamedTuple):
-    """What a new leader writes together with the first entry of its term."""
+    """The value and the lease of the ``leader`` key, which a new leader writes together with the first entry of its term."""
 
     leader: bytes
     lease: int
 
 
 def next_batch(log: Log, nonce: bytes, commands: Sequence[bytes], level: int, time_ns: int, wall_ns: int = 0) -> Batch:
-    """Commands in the present term. Times never fall along the log."""
+    """Returns the next batch with these commands, in the current term. Its time is never earlier than that of the last batch."""
     return _after(log, nonce, log.last_term, level, EntryKind.COMMAND, list(commands), time_ns, wall_ns)
 
 
 def no_op(log: Log, nonce: bytes, term: int, level: int, time_ns: int, wall_ns: int) -> Batch:
-    """An entry that states the date. Each term begins with one."""
+    """Returns a no-op batch that records the date (the leader's wall clock). Each term starts with one."""
     return _after(log, nonce, term, level, EntryKind.NO_OP, [encode_date(wall_ns)], time_ns, wall_ns)
 
 
@@ -177,7 +181,7 @@ def _after(log: Log, nonce: bytes, term: int, level: int, kind: int, commands: l
 
 
 def append_request(keys: Keys, log: Log, batch: Batch, election: Election | None = None) -> wire_pb2.TxnRequest:
-    """The transaction that appends the batch. If it fails, its response has what stands in the way."""
+    """Returns the transaction that appends the batch. If it fails, its response contains the batches, or the leader, that prevented it."""
     free = keys.log(log.last_index + 1)
     conditions = [*has_last(keys, log), is_missing(free)]
     writes, looks = [put(free, encode_batch(batch))], [get(free, keys.log_end, limit=PAGE)]
@@ -189,16 +193,16 @@ def append_request(keys: Keys, log: Log, batch: Batch, election: Election | None
 
 
 def appended_value(request: wire_pb2.TxnRequest) -> bytes:
-    """The encoded batch of an ``append_request``."""
+    """Returns the encoded batch that an ``append_request`` writes."""
     return request.success[0].request_put.value
 
 
 def read_request(keys: Keys, log: Log) -> wire_pb2.TxnRequest:
-    """Reads the batches after the last one that this server knows. Fails if that is not there."""
+    """Returns the transaction that reads the batches after the last known one. It fails if etcd no longer has that batch."""
     return transaction(has_last(keys, log), [get(keys.log(log.last_index + 1), keys.log_end, limit=PAGE)])
 
 
 def has_last(keys: Keys, log: Log) -> list[wire_pb2.Compare]:
-    """Whether etcd has the last batch that this server knows, and not another one in its place."""
+    """Returns the conditions that etcd still has this server's last known batch, and not a different one under the same key."""
     assert log.last is not None, "the log begins with the cluster"
     return begins_with(keys.log(log.last.first), log.last.head)

@@ -1,4 +1,4 @@
-"""User and password of etcd, and the token that it gives for them. Tokens expire: after 5 minutes, unless etcd is told otherwise."""
+"""Logs in to etcd with a user name and password, and renews the resulting auth token. By default, etcd's tokens expire after 5 minutes."""
 
 from __future__ import annotations
 
@@ -12,13 +12,15 @@ from rostra.consensus.etcd.methods import AUTHENTICATE
 from rostra.etcd import wire_pb2
 
 LOGIN_S: Final = 2.0
-"""Time limit of a login. All calls wait for it, also those that would go to another member."""
+"""Timeout of a login. All calls wait for the login, including those to other members."""
 LONGEST_LOGIN_S: Final = 8.0
-"""The limit doubles after each failure, up to this. etcd hashes the password of an abandoned login too, which delays the next one."""
+"""The timeout doubles after each failure, up to this value. etcd also hashes the password of an abandoned login, which delays the next
+one."""
 
 
 class Login:
-    """One token, which all members accept. Without a user it stays empty. A new ``password`` counts from the next login."""
+    """The auth token, which all etcd members accept. It stays empty if no user is configured. A new ``password`` takes effect at the next
+    login."""
 
     def __init__(self, user: str = "", password: str = "") -> None:
         self._user = user
@@ -29,14 +31,15 @@ class Login:
         self.token = ""
 
     def may_help(self, failure: Failure, token: str) -> bool:
-        """Whether a request with this token may succeed after a login. Without a token, etcd takes the name in the certificate for the
-        user, and then says that permission is denied."""
+        """Whether logging in may fix this failure of a request that was sent with ``token``. Without a token, etcd uses the name in the
+        client certificate as the user, and then reports that permission is denied."""
         if failure.finding is Finding.REFUSED:
             return bool(self._user) and not token and isinstance(failure.error(), Forbidden)
         return failure.finding is Finding.LOGIN
 
     async def renew(self, refused: str, member: Member) -> None:
-        """Replaces the token that etcd refused, once for all calls that had it. The login goes on if its callers give up."""
+        """Replaces the token that etcd refused. All calls that used that token share one login, which continues even if they are
+        cancelled."""
         if not self._user:
             raise Failure("it wants a user name, and the configuration has none", Finding.REFUSED)
         if self.token != refused:
@@ -45,8 +48,11 @@ class Login:
             raise Failure(str(failure), failure.finding)
 
     def doubt(self, member: Member) -> None:
-        """Logs in again in the background, after a call got no response. A token names an index of etcd's own log, and etcd holds a call
-        until it has applied that index. After a restore it never does. A new token is not doubted: etcd is then only slow."""
+        """Logs in again in the background after a call got no response, because the token may be the cause.
+
+        A token contains an index of etcd's own log, and etcd blocks a call until it has applied that index. After a restore from a backup
+        it never does. A recent token is not suspected: etcd is then only slow.
+        """
         if self.token and asyncio.get_running_loop().time() - self._logged_in_at > LONGEST_LOGIN_S:
             self._begin(member)
 

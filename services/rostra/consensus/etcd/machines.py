@@ -1,4 +1,7 @@
-"""The state machines that are attached to the log in etcd, and their snapshots."""
+"""Manages the state machines (catalogs) that are attached to the log in etcd, and decides when they must take a snapshot.
+
+At most one state machine on a server is the *primary*, which takes the snapshots and does the leader's work.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +25,11 @@ from rostra.errors import Unavailable
 log = logging.getLogger("rostra.consensus")
 
 ASK_AGAIN_S: Final = 5.0
-"""Pause before a snapshot is asked for again, unless a new one is there by then."""
+"""Delay before a snapshot is requested again, unless a new one has been stored by then."""
 
 
 class StateMachines(Attachments):
-    """The leader's primary makes the snapshots for all servers."""
+    """The attached state machines of one server. Only the leader's primary takes snapshots, and all servers share them."""
 
     def __init__(self, state: State, snapshots: Snapshots, limits: Limits) -> None:
         super().__init__(state, limits.primary_grace_s)
@@ -44,13 +47,17 @@ class StateMachines(Attachments):
         return self._primary is not None
 
     def detach_all(self) -> None:
-        """Ends the attachments. Other ones may follow."""
+        """Detaches all state machines. They may attach again."""
         for attachment in list(self._attachments):
             attachment.detach()
 
     def check(self, now: float, *, leads: bool) -> None:
-        """On the leader, asks for a snapshot: at once if the entries since the last one exceed the ``allowance``, and from time to time if
-        they are many and larger than it. So small changes do not rewrite a large snapshot again and again."""
+        """On the leader, requests a snapshot if one is due.
+
+        A snapshot is due immediately if the entries since the last one exceed the size that ``allowance`` returns. At each snapshot
+        interval, it is also due if the primary advises one, or if those entries reach the threshold count and are larger than the last
+        snapshot. So small changes do not cause a large snapshot to be rewritten repeatedly.
+        """
         held, newest, primary = self._state.log, self._state.newest, self._primary
         if not leads or primary is None or self._is_saving:
             return
@@ -77,7 +84,8 @@ class StateMachines(Attachments):
         raise Unavailable(f"newer snapshots have replaced that of entry {meta.index}")
 
     async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
-        """As ``Attachments.save_snapshot``. After ``StorageFull``, all chunks are read, and the state machine is asked again later."""
+        """As ``Attachments.save_snapshot``. If etcd is full, drains the remaining chunks and raises ``StorageFull``; another snapshot is
+        requested later."""
         began, self._is_saving = time.perf_counter(), True
         try:
             snapshot = await self._snapshots.save(index, chunks)

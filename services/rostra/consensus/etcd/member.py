@@ -1,4 +1,4 @@
-"""One member of the etcd cluster: its channel, and the watches on it."""
+"""The connection to one member of the etcd cluster: its gRPC channel, and the watches on it. ``Members`` adds retries and failover."""
 
 from __future__ import annotations
 
@@ -23,11 +23,12 @@ Request = TypeVar("Request", bound=Message)
 Response = TypeVar("Response", bound=Message)
 
 HAS_LEADER: Final = ("hasleader", "true")
-"""Asks a member that has lost the others to refuse at once. Without it, such a member keeps watches and keep-alives open in silence."""
+"""Metadata that makes a member without an etcd leader reject calls immediately. Otherwise such a member keeps watches and keep-alives open
+without responding."""
 
 
 class Member:
-    """Sends requests once. ``endpoint`` is HOST:PORT."""
+    """One etcd member. It sends each request once, without retries. ``endpoint`` is HOST:PORT."""
 
     def __init__(self, endpoint: str, connect: Callable[[str], aio.Channel]) -> None:
         self.endpoint = endpoint
@@ -38,13 +39,14 @@ class Member:
         self._is_silent = False
 
     def reconnect(self, connect: Callable[[str], aio.Channel]) -> None:
-        """Replaces the channel, and ends the watches."""
+        """Replaces the channel, and cancels the watches."""
         former, self._channel, self._calls = self._channel, connect(self.endpoint), {}
         self._end_watches()
         self._former[former] = asyncio.create_task(self._close_later(former), name="etcd: close a channel")
 
     async def _close_later(self, channel: aio.Channel) -> None:
-        """Waits until no call can be open: gRPC would cancel its task."""
+        """Closes a replaced channel once all its calls have timed out. Closing it earlier would make gRPC cancel the tasks of those
+        calls."""
         await asyncio.sleep(2 * HOLD_S)
         del self._former[channel]
         await channel.close()
@@ -56,7 +58,7 @@ class Member:
         await asyncio.gather(*(channel.close() for channel in (self._channel, *self._former)))
 
     async def ask(self, method: Method[Request, Response], request: Request, timeout_s: float, token: str) -> Response:
-        """Raises ``Failure`` if there is no response, or an error."""
+        """Sends the request and returns the response. Raises ``Failure`` on an error or a timeout."""
         call = self._call(method)(request, metadata=_metadata(token), timeout=timeout_s)
         try:
             response = await call
@@ -69,7 +71,7 @@ class Member:
         return response
 
     async def keep_alive(self, lease: int, timeout_s: float, token: str) -> wire_pb2.LeaseKeepAliveResponse:
-        """As ``ask``. etcd has a stream for this; one request on it is enough."""
+        """Renews a lease, with the same errors as ``ask``. etcd offers only a stream for this, and one request on it is enough."""
         call = self._call(LEASE_KEEP_ALIVE)(metadata=_metadata(token), timeout=timeout_s)
         try:
             await call.write(wire_pb2.LeaseKeepAliveRequest(id=lease))
@@ -85,19 +87,19 @@ class Member:
         return response
 
     def watch(self, request: wire_pb2.WatchCreateRequest, token: str) -> Watch:
-        """A watch that begins as its context is entered."""
+        """Returns a watch that starts when its context is entered."""
         watch = Watch(self._call(WATCH)(metadata=_metadata(token)), request)
         self._watches.add(watch)
         return watch
 
     def is_heard(self) -> None:
-        """Notes a response."""
+        """Records that the member has responded."""
         if self._is_silent:
             self._is_silent = False
             log.info("etcd member answers again", extra={"address": self.endpoint})
 
     def is_silent(self, reason: str) -> None:
-        """Notes a failure, and ends the watches, which may hang as well."""
+        """Records that the member has failed to respond, and cancels its watches, which may hang as well."""
         if not self._is_silent:
             self._is_silent = True
             log.warning("etcd member does not answer", extra={"address": self.endpoint, "reason": reason})

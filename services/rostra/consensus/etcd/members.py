@@ -1,6 +1,6 @@
-"""Calls to an etcd cluster, through whichever member answers.
+"""Sends calls to an etcd cluster, and fails over to the next member when one does not respond.
 
-Each member has a channel of its own, and the choice among them is made here. One channel with all addresses would stay with a member that
+Each member has its own channel, and this module chooses among them. A single gRPC channel with all addresses would stay with a member that
 hangs (measured: 12 s without a response).
 """
 
@@ -28,10 +28,10 @@ from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd import wire_pb2
 
 MOVE_ON_S: Final = 0.7
-"""How long a member may be silent. Then the next one gets the request too. The first attempt stays open: if etcd is only slow, its response
-may still be the first."""
+"""How long to wait for a member before the request is also sent to the next one. The first attempt stays open: if etcd is only slow, its
+response may still arrive first."""
 BYTES_PER_S: Final = 2 << 20
-"""A large request gets more time, at this rate. Its copies would only slow etcd down further."""
+"""A large request gets extra time before failover, at this rate. Duplicates of it would only slow etcd down further."""
 STATUS_S: Final = 1.0
 
 Request = TypeVar("Request", bound=Message)
@@ -41,15 +41,15 @@ Send = Callable[[Member, float, str], Awaitable[Response]]
 
 
 class Members:
-    """Calls begin at the first endpoint, and stay with a member while it answers.
+    """The client for an etcd cluster. Calls start at the first endpoint, and stay with a member as long as it responds.
 
-    A call is repeated at the next member until ``within_s`` has passed. So a request that changes something **may be carried out more than
-    once**: write it so that a repetition does no harm. Every method raises
+    A call is retried at the next member until ``within_s`` has passed. So a request that changes something **may be applied more than
+    once**, and must be idempotent. Every method raises
 
-    - ``Declined``, or a subclass: etcd did nothing, and says why
-    - ``OutOfSpace``: the database is full; the request is over, and may have been carried out
-    - ``NoLeader``: no member could do it within the time, and nothing was done
-    - ``UnknownOutcome``, only where the request changes something: an attempt may have been carried out, or may still be
+    - ``Declined``, or a subclass: etcd did nothing, and gives the reason
+    - ``OutOfSpace``: the database is full; the request is no longer in progress, and may have been applied
+    - ``NoLeader``: no member handled the request in time, and nothing was done
+    - ``UnknownOutcome``, only for a request that changes something: an attempt may have been applied, or may still be
     """
 
     def __init__(
@@ -61,15 +61,15 @@ class Members:
         self._login = login or Login()
         self._rng = rng or random.Random()
         self.answered_at = -math.inf
-        """When etcd last answered, by the clock of the event loop."""
+        """When etcd last responded, by the clock of the event loop."""
         self.refusal = ""
         """As ``Access.refusal``."""
         self.is_stuck = False
         """As ``Access.is_stuck``."""
         self._key_responses = 0
-        """How many calls about keys etcd has answered."""
+        """The number of key requests (range, put, txn) to which etcd has responded."""
         self.is_full = False
-        """Whether etcd has had no space for a request since it last granted a lease."""
+        """Whether etcd has rejected a request for lack of space since it last granted a lease."""
 
     @property
     def endpoints(self) -> Sequence[str]:
@@ -86,7 +86,7 @@ class Members:
         await asyncio.gather(*(member.close() for member in self._members))
 
     def reconnect(self, connect: Callable[[str], aio.Channel]) -> None:
-        """Sends further calls over new channels. Watches break; other calls end on the former channels."""
+        """Sends further calls over new channels. Watches break; other open calls finish on the old channels."""
         for member in self._members:
             member.reconnect(connect)
 
@@ -95,7 +95,7 @@ class Members:
         return await self._ask_about_keys(methods.RANGE, request, within_s)
 
     async def txn(self, request: wire_pb2.TxnRequest, *, within_s: float = HOLD_S) -> wire_pb2.TxnResponse:
-        """Carries out a transaction (``methods.transaction``)."""
+        """Executes a transaction (``methods.transaction``)."""
         return await self._ask_about_keys(methods.TXN, request, within_s)
 
     async def put(self, request: wire_pb2.PutRequest, *, within_s: float = HOLD_S) -> wire_pb2.PutResponse:
@@ -103,30 +103,31 @@ class Members:
         return await self._ask_about_keys(methods.PUT, request, within_s)
 
     async def compact(self, revision: int, *, within_s: float = HOLD_S) -> None:
-        """Forgets the history of the whole etcd cluster before this revision. Raises ``Compacted`` if that was done before."""
+        """Discards the history of the whole etcd cluster before this revision. Raises ``Compacted`` if that was done before."""
         await self._ask(methods.COMPACT, wire_pb2.CompactionRequest(revision=revision), within_s)
 
     async def lease_grant(self, ttl_s: int, *, within_s: float = HOLD_S) -> int:
-        """The number of a new lease. After a lost answer there may be another one, which ends by itself."""
+        """Creates a lease and returns its ID. If a response is lost, a second lease may be created, which expires unused."""
         lease = (await self._ask(methods.LEASE_GRANT, wire_pb2.LeaseGrantRequest(ttl=ttl_s), within_s)).id
         self.is_full = False
         return lease
 
     async def lease_revoke(self, lease: int, *, within_s: float = HOLD_S) -> None:
-        """Ends a lease, and deletes its keys. Raises ``Declined`` if it does not exist."""
+        """Revokes a lease, and deletes its keys. Raises ``Declined`` if it does not exist."""
         await self._ask(methods.LEASE_REVOKE, wire_pb2.LeaseRevokeRequest(id=lease), within_s)
 
     async def lease_keep_alive(self, lease: int, *, within_s: float = HOLD_S) -> int:
-        """Begins the time of a lease anew. Returns its seconds; 0: the lease has ended."""
+        """Renews a lease. Returns its TTL in seconds, or 0 if the lease has already expired."""
         return (await self._repeat(partial(_keep_alive, lease), within_s, changes=False)).ttl
 
     def watch(self, request: wire_pb2.WatchCreateRequest) -> Watch:
-        """A watch at the current member: ``async with members.watch(…) as watch: await watch.read()``. It breaks when calls move on to
-        another member."""
+        """Returns a watch on the current member: ``async with members.watch(…) as watch: await watch.read()``. The watch breaks when calls
+        fail over to another member."""
         return self._members[self._current].watch(request, self._login.token)
 
     async def status(self, endpoint: str) -> wire_pb2.StatusResponse:
-        """The state of one member. Raises ``Declined`` if it answers, but not with its state, and ``Unavailable`` if it does not."""
+        """Returns the status of one member. Raises ``Declined`` if the member refuses the request, and ``Unavailable`` if it does not
+        respond."""
         member = next(member for member in self._members if member.endpoint == endpoint)
         try:
             return await self._logged_in(partial(_ask, methods.STATUS, wire_pb2.StatusRequest()), member, STATUS_S)
@@ -140,7 +141,8 @@ class Members:
         return await self._repeat(partial(_ask, method, request), within_s, changes=method.changes, move_on_s=move_on_s)
 
     async def _ask_about_keys(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
-        """As ``_ask``. These calls need the login, so only they show whether this server can use etcd."""
+        """Sends a key request, and updates ``is_stuck`` and ``refusal``. Key requests need the login, so only they show whether this server
+        can use etcd."""
         responses = self._key_responses
         try:
             response = await self._ask(method, request, within_s)
@@ -156,7 +158,7 @@ class Members:
         return response
 
     async def _repeat(self, send: Send[Response], within_s: float, *, changes: bool, move_on_s: float = MOVE_ON_S) -> Response:
-        """The first response. The next attempt begins when one fails, or is silent for ``move_on_s``."""
+        """Returns the first successful response. The next attempt starts when one fails, or has no response for ``move_on_s``."""
         clock = asyncio.get_running_loop().time
         end = clock() + within_s
         running: set[asyncio.Task[Response]] = set()
@@ -169,7 +171,7 @@ class Members:
                 if not done:
                     self._leave(member, "no answer")
                     self._login.doubt(self._members[self._current])
-                if answered := [task for task in done if task.exception() is None]:  # asyncio logs an exception that nobody has looked at
+                if answered := [task for task in done if task.exception() is None]:  # asyncio logs exceptions that were never retrieved
                     return answered[0].result()
                 found = [_failure(task) for task in done]
                 is_open |= changes and any(failure.finding is Finding.OPEN for failure in found)
@@ -190,7 +192,7 @@ class Members:
             await asyncio.gather(*running, return_exceptions=True)
 
     async def _attempt(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
-        """One attempt. If the member fails, the next one begins at another member."""
+        """Makes one attempt. If the member fails, the next attempt goes to another member."""
         try:
             response = await self._logged_in(send, member, timeout_s)
         except Failure as failure:
@@ -204,7 +206,7 @@ class Members:
         return response
 
     async def _logged_in(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
-        """Sends the request, and again after a login if etcd refuses it for its token."""
+        """Sends the request. If etcd rejects the token, logs in and sends the request again."""
         token = self._login.token
         try:
             return await send(member, timeout_s, token)
@@ -215,14 +217,14 @@ class Members:
         return await send(member, timeout_s, self._login.token)
 
     def _leave(self, member: Member, reason: str) -> None:
-        """Makes the next member the current one, if this one still is."""
+        """Records the failure of ``member``, and switches to the next member if ``member`` is still the current one."""
         member.is_silent(reason)
         if member is self._members[self._current]:
             self._current = (self._current + 1) % len(self._members)
 
 
 def _failure(task: asyncio.Task[Any]) -> Failure:
-    """Why the attempt failed. Raises any other error, which is a defect."""
+    """Returns the ``Failure`` of an attempt. Raises any other exception, because that is a bug."""
     error = task.exception()
     if not isinstance(error, Failure):
         raise error or AssertionError("the attempt did not fail")

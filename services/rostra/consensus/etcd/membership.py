@@ -1,4 +1,7 @@
-"""The servers as operators see them: those that have a key in etcd (implements ``Membership``)."""
+"""Implements ``Membership`` for the etcd backend: lets operators list and remove servers, and transfer leadership.
+
+The members are the servers that have a key in etcd.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +19,12 @@ from rostra.v1 import consensus_pb2
 
 STATUS_S: Final = 0.5
 SILENT_MS: Final = 2000
-"""A server without work speaks with etcd only now and then. A shorter silence says nothing about it."""
+"""An idle server contacts etcd only occasionally, so a shorter time since its last contact is reported as 0."""
 NOT_HERE: Final = "is not possible with the log in etcd: a server joins automatically when it starts (docs/guides/operate/etcd.md)"
 
 
 class EtcdMembership:
-    """Any server can answer and remove, since all of them follow the same keys."""
+    """Any server can list and remove members, because all of them follow the same keys in etcd."""
 
     knows_progress = False
 
@@ -48,7 +51,8 @@ class EtcdMembership:
         )
 
     async def _progress(self, peer: PeerId) -> consensus_pb2.MemberProgress | None:
-        """Asks another server how far it is, since nothing else tells the leader. None if it does not answer."""
+        """Requests another server's commit index and last contact, which the leader has no other way to learn. Returns None if the server
+        does not respond."""
         try:
             leadership = (await self._peers.ask_status_of(peer, STATUS_S)).leadership
         except RostraError:

@@ -15,7 +15,7 @@ Response = TypeVar("Response", bound=Message)
 
 
 class Method(Struct, Generic[Request, Response], frozen=True):
-    """``changes``: whether a lost answer leaves in doubt what etcd has."""
+    """One gRPC method of etcd. ``changes`` is true if it modifies etcd, so that a lost response leaves the outcome unknown."""
 
     path: str
     request: type[Request]
@@ -61,7 +61,7 @@ def is_unchanged(key: bytes, mod_revision: int) -> wire_pb2.Compare:
 
 
 def begins_with(key: bytes, head: bytes) -> list[wire_pb2.Compare]:
-    """The conditions that the key exists, and that its value is longer than ``head`` and begins with it. etcd compares values in lexical
+    """The conditions that the key exists, and that its value is longer than ``head`` and starts with it. etcd compares values in lexical
     order."""
     stem = head.rstrip(b"\xff")
     beyond = stem[:-1] + bytes([stem[-1] + 1])
@@ -72,22 +72,22 @@ def begins_with(key: bytes, head: bytes) -> list[wire_pb2.Compare]:
 
 
 def get(key: bytes, range_end: bytes = b"", *, limit: int = 0) -> wire_pb2.RequestOp:
-    """Reads in a transaction."""
+    """Returns a read operation for a transaction."""
     return wire_pb2.RequestOp(request_range=wire_pb2.RangeRequest(key=key, range_end=range_end, limit=limit))
 
 
 def put(key: bytes, value: bytes, *, lease: int = 0) -> wire_pb2.RequestOp:
-    """Writes in a transaction."""
+    """Returns a write operation for a transaction."""
     return wire_pb2.RequestOp(request_put=wire_pb2.PutRequest(key=key, value=value, lease=lease))
 
 
 def delete(key: bytes, range_end: bytes = b"") -> wire_pb2.RequestOp:
-    """Deletes in a transaction."""
+    """Returns a delete operation for a transaction."""
     return wire_pb2.RequestOp(request_delete_range=wire_pb2.DeleteRangeRequest(key=key, range_end=range_end))
 
 
 def transaction(
     conditions: Sequence[wire_pb2.Compare], then: Sequence[wire_pb2.RequestOp], otherwise: Sequence[wire_pb2.RequestOp] = ()
 ) -> wire_pb2.TxnRequest:
-    """Does ``then`` if all conditions hold, else ``otherwise``."""
+    """Returns a transaction that executes ``then`` if all conditions hold, and ``otherwise`` if not."""
     return wire_pb2.TxnRequest(compare=conditions, success=then, failure=otherwise)

@@ -1,9 +1,11 @@
-"""The lease of this server, and what it holds: the ``server`` key, and on the leader the ``leader`` key.
+"""Holds this server's etcd lease, and runs its leader elections. The lease keeps the ``server`` key alive, and on the leader the ``leader``
+key.
 
-The leader has duties, and gets the writes of the other servers so that fewer transactions fail. Nothing depends on there being only one:
-its commands name their term, and the log orders the terms. So a server stands for election as soon as the ``leader`` key is gone.
+The leader does the periodic work, and the other servers forward their writes to it so that fewer transactions conflict. Safety does not
+depend on there being only one leader: its commands name their term, and the log orders the terms. So a server campaigns as soon as the
+``leader`` key is gone.
 
-etcd renews a lease without a login. So a server gives up its lease itself when it cannot write.
+etcd renews a lease even without a valid login. So a server that cannot write must give up its lease itself.
 """
 
 from __future__ import annotations
@@ -33,17 +35,18 @@ LEASE_S: Final = 2
 """The shortest lease that etcd grants with its usual settings."""
 KEEP_ALIVE_S: Final = LEASE_S / 4
 DUPLICATE_S: Final = 10.0
-"""Another process may have the key of this node for this long. The key of a killed process ends with its lease."""
+"""How long another process may hold this node's key before that counts as a duplicate node ID. The key of a killed process is deleted when
+its lease expires."""
 
 ABSTAINS_S: Final = 3.0
-"""A leader that has resigned does not stand for election for this long."""
+"""A leader that has resigned does not campaign for this long."""
 LEAVE_S: Final = 0.5
 REFUSED_S: Final = 1.0
 """Pause after etcd has refused the user. Each login costs etcd a password hash."""
 
 
 class Office:
-    """Keeps the lease while ``run`` is running. ``may_stand``: whether this server is fit to lead now."""
+    """Keeps the lease while ``run`` is running. ``may_stand`` returns whether this server is currently fit to lead."""
 
     def __init__(
         self,
@@ -72,12 +75,12 @@ class Office:
 
     @property
     def leads(self) -> bool:
-        """Whether this server is the leader, as far as it can know: its lease may have ended on the way of the last response."""
+        """Whether this server is the leader, as far as it can know: its lease may have expired while the last response was in transit."""
         leader = self._state.leader
         return leader is not None and leader.process == self.own.process and asyncio.get_running_loop().time() < self._held_until
 
     def look(self) -> None:
-        """The state has changed: perhaps there is no leader any more."""
+        """Wakes the election task if there is no leader."""
         if self._state.leader is None:
             self._changed.set()
 
@@ -108,12 +111,15 @@ class Office:
             await self._leave()
 
     async def _wait_at_entrance(self) -> None:
-        """Returns when this server may register. It is not admitted yet if the log has no other server, or one with this node's ID: only
-        ``_register`` shows that it is the first, and not a copy."""
+        """Waits until this server may register, which requires that the log does not belong to another cluster.
+
+        Also admits the server (lets it use the log) if it has met one of the log's servers. If the log has no other server, or has one with
+        this node's ID, admission waits for ``_register``. Only that proves that this server is the first one, and not a copy.
+        """
         state, entrance = self._state, self._entrance
         while not state.is_admitted and not entrance.is_open:
             await entrance.changes_within(KEEP_ALIVE_S)
-            await self._follower.read_to_end(LEASE_S)  # nothing else shows whether etcd answers
+            await self._follower.read_to_end(LEASE_S)  # nothing else shows whether etcd responds
         if self.own.node_id not in state.servers and entrance.has_met(state.servers.values()):
             self._admit()
 
@@ -122,21 +128,21 @@ class Office:
         self._follower.on_change()
 
     async def _hold(self) -> None:
-        """Returns when the lease has ended, or must be given up."""
+        """Renews the lease and campaigns, until the lease expires or must be given up."""
         async with asyncio.TaskGroup() as tasks:
             standing = tasks.create_task(self._stand_when_vacant(), name="etcd: elections")
             await self._keep()
             standing.cancel()
 
     def _report(self, message: str, error: RostraError) -> None:
-        """Once for each problem, however often it is met."""
+        """Logs a problem once, however often it repeats."""
         if str(error) != self._problem:
             self._problem = str(error)
             log.warning(message, extra={"reason": self._problem})
 
     async def _register(self) -> list[Server]:
-        """Writes the ``server`` key, and returns the servers that were there before. After a crash, the key of the former process is there
-        until its lease ends."""
+        """Writes the ``server`` key, and returns the other servers that were already registered. After a crash, waits for the key of the
+        previous process, which exists until its lease expires."""
         clock, keys = asyncio.get_running_loop().time, self._state.keys
         key, servers = keys.server(self.own.node_id), get(keys.servers_start, keys.servers_end)
         write = put(key, encode_record(self.own), lease=self._lease)
@@ -153,8 +159,8 @@ class Office:
             other = decode_record(found[0], Server)
             if other.process == self.own.process:
                 if found[0].lease == self._lease:
-                    return present  # an earlier attempt, whose response was lost
-                replaced = found[0].mod_revision  # it would end with a former lease
+                    return present  # an earlier attempt succeeded, but its response was lost
+                replaced = found[0].mod_revision  # the key is bound to an earlier lease, and would expire with it
                 continue
             if clock() > until:
                 raise Conflict(
@@ -170,9 +176,9 @@ class Office:
             try:
                 left_s = await self._access.lease_keep_alive(self._lease, within_s=LEASE_S)
             except RostraError:
-                self._follower.on_change()  # the leader may have lost its office
+                self._follower.on_change()  # this server may no longer be the leader
                 await asyncio.sleep(KEEP_ALIVE_S)
-                continue  # etcd may also prolong a lease, after an election of its own
+                continue  # the lease may still exist: etcd extends leases after its own elections
             if not left_s:
                 log.warning("the lease in etcd has ended")
                 return
@@ -194,8 +200,10 @@ class Office:
         return self._access.refusal or ("etcd renews the lease, but answers no call about keys" if self._access.is_stuck else "")
 
     async def _look_for_removal(self) -> None:
-        """An operator removes a server by deleting its key. The server goes on without one, and does not lead. The watch may be late, and
-        still show the end of a former lease. So etcd is asked."""
+        """Detects that an operator has removed this server by deleting its key. A removed server keeps running, but does not lead.
+
+        The watch may lag and still show the expiry of an earlier lease, so this method confirms the deletion with etcd.
+        """
         if self._is_removed or self.own.node_id in self._state.servers:
             return
         with contextlib.suppress(RostraError):
@@ -235,7 +243,7 @@ class Office:
             await self._access.txn(transaction([is_unchanged(keys.leader, self._state.leader_revision)], [delete(keys.leader)]))
 
     async def _leave(self) -> None:
-        """Ends the lease, so that the others need not wait for its end. Nothing is lost if that fails."""
+        """Revokes the lease, so that the other servers need not wait for it to expire. A failure is harmless."""
         self._held_until = -math.inf
         lease, self._lease = self._lease, 0
         if lease:
@@ -245,7 +253,7 @@ class Office:
 
 
 def _servers_in(kvs: Iterable[wire_pb2.KeyValue]) -> list[Server]:
-    """Without strange values, which the follower reports."""
+    """Decodes the server records. Skips malformed values, which ``Follower`` reports."""
     servers = []
     for kv in kvs:
         with contextlib.suppress(Conflict):

@@ -1,8 +1,10 @@
-"""Linearizable reads: an index at or above that of every write acknowledged before the question.
+"""Linearizable reads on etcd: finds a log index at or above that of every write acknowledged before the read.
 
-A round asks etcd for what comes after the end of this server's log, if that end is still there. Usually that is nothing; else the response
-brings the missing entries along. A round serves every reader that came before it was sent, and only one is on its way at a time. The leader
-has no part in it, and no lease: its clock, or an administrator who revokes the lease, could make such a response wrong.
+Reads are served in rounds. A round requests from etcd the entries after the end of this server's log, on the condition that etcd still has
+that end. Usually there are none; otherwise the response contains them. One round serves every reader that arrived before it was sent, and
+only one round is in flight at a time.
+
+Neither the leader nor its lease is involved. A wrong clock, or an administrator who revokes the lease, could make a lease-based read stale.
 """
 
 from __future__ import annotations
@@ -14,12 +16,12 @@ from rostra.consensus.etcd.follow import Follower
 from rostra.errors import NoLeader, RostraError
 
 ATTEMPT_S: Final = 2.0
-"""A round without a response for this long has failed. Its readers ask again."""
+"""A round without a response for this long has failed. Its readers retry."""
 PAUSE_S: Final = 0.02
 
 
 class Reads:
-    """The rounds of one server."""
+    """Runs the read rounds of one server."""
 
     def __init__(self, follower: Follower) -> None:
         self._follower = follower
@@ -28,7 +30,8 @@ class Reads:
         self._stopped = False
 
     def join(self) -> asyncio.Future[int]:
-        """The next round. Its result is the index, or 0 after a failure. All readers share the future: do not cancel it."""
+        """Returns the future of the next round. Its result is the index, or 0 after a failure. All readers share the future: do not cancel
+        it."""
         if self._stopped:
             raise NoLeader
         if self._next is None:
@@ -37,7 +40,7 @@ class Reads:
         return self._next
 
     def forget(self, batch: asyncio.Future[int]) -> None:
-        """Gives the readers of a round 0."""
+        """Abandons a round: its readers get the result 0, and must retry."""
         if not batch.done():
             batch.set_result(0)
 
@@ -53,7 +56,7 @@ class Reads:
             raise NoLeader from None
 
     async def run(self) -> None:
-        """Answers rounds until cancelled."""
+        """Runs rounds until cancelled."""
         current: asyncio.Future[int] | None = None
         try:
             while True:

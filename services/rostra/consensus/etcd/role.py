@@ -1,4 +1,4 @@
-"""The consensus role with the log in etcd, in the place of ``rostra.consensus.raft.role``."""
+"""Assembles the consensus role for the etcd backend. The agent uses it instead of ``rostra.consensus.raft.role``."""
 
 from __future__ import annotations
 
@@ -36,12 +36,14 @@ log = logging.getLogger("rostra.consensus")
 
 
 class EtcdSettings(Struct, frozen=True):
-    """- ``prefix``: of all keys; it ends with a slash.
+    """The settings of the etcd backend.
+
+    - ``prefix``: the prefix of all keys in etcd. It ends with a slash.
     - ``server_address``: HOST:PORT at which the other servers reach this one.
-    - ``has_join_addresses``: gossip has addresses to join.
-    - ``first_index``: where the log begins if there is none yet. A log that takes the place of another one goes on with its indexes.
-    - ``compact``: after each snapshot, etcd may forget the history before the last one. This affects every user of the etcd cluster.
-    - The others: as in ``ConsensusSettings``.
+    - ``has_join_addresses``: whether gossip has addresses to join.
+    - ``first_index``: the first index of the log, if there is no log yet. A log that replaces another one continues its indexes.
+    - ``compact``: after each snapshot, compact etcd's history up to the previous snapshot. This affects every user of the etcd cluster.
+    - The other fields are the same as in ``ConsensusSettings``.
     """
 
     prefix: str
@@ -97,7 +99,7 @@ class EtcdRole:
         self.ticket_check = self._peers.ticket_check
 
     def build_fitness(self, gossip: GossipClient) -> Fitness:
-        """Returns the part that compares this server with the others. The caller must run it."""
+        """Returns the component that finds this server's faults by comparing it with the other servers. The caller must run it."""
         self.servicer.fitness = Fitness(self.consensus, self._peers, gossip)
         return self.servicer.fitness
 
@@ -131,7 +133,7 @@ class EtcdRole:
             await self._members.close()
 
     async def stop(self) -> None:
-        """Does nothing: ``run`` gives the lease back when it ends."""
+        """Does nothing: ``run`` revokes the lease when it exits."""
 
     def _troubles(self) -> Mapping[str, str]:
         return self._health.troubles() | self.consensus.troubles()
@@ -146,5 +148,5 @@ class EtcdRole:
                     log.info("New leader elected: %s", elected, extra={"term": leadership.term})
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
-        """For ``rostra info``."""
+        """Returns the sections of ``rostra info``."""
         return {"raft": self.consensus.stats(), "etcd": self._health.stats()}

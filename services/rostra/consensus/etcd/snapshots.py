@@ -1,10 +1,11 @@
-"""Snapshots in etcd: compressed, in parts, and named by the ``snapshot`` key when they are complete.
+"""Stores snapshots in etcd, so that servers need no disk, and trims the log entries that they cover.
 
-Servers need no disk because of this. The one before the newest is kept, so that a server which is reading it can finish. Number and
-checksum of the parts show whether a reader has all of them.
+A snapshot is compressed and split into parts. When all parts are written, it is *published*: the ``snapshot`` key is set to describe it.
+The previous snapshot is kept, so that a server which is reading it can finish. The number and the checksum of the parts show whether a
+reader has all of them.
 
-No step trusts an error to mean that etcd did nothing. The transaction that names a snapshot has the condition that its parts are there,
-and the one that deletes the parts of a failed snapshot has the condition that none was named. So they may arrive in any order.
+No step assumes that an error means that etcd did nothing. The transaction that publishes a snapshot requires that its parts exist, and the
+one that deletes the parts of a failed snapshot requires that no snapshot was published. So the two may arrive in any order.
 """
 
 from __future__ import annotations
@@ -31,20 +32,20 @@ from rostra.etcd import wire_pb2
 log = logging.getLogger("rostra.consensus")
 
 CHUNK_BYTES: Final = 256 * 1024
-"""Maximum size of one piece of the data for a state machine."""
+"""Maximum size of one decompressed chunk for a state machine."""
 LEAST_PART_BYTES: Final = 16 * 1024
 LEAST_LOG_BYTES: Final = 4 << 20
 AMPLE_LOG_BYTES: Final = 64 << 20
 
 
 def allowance(snapshot_bytes: int) -> int:
-    """The size of the entries at which the next snapshot is due, after one of this compressed size. It does not depend on the quota,
-    which etcd may not tell. A small catalog is cheap to save, so it needs little space."""
+    """Returns how many bytes of log entries make the next snapshot due, given the compressed size of the last one. The result does not
+    depend on etcd's quota, which etcd may not report. A small catalog is cheap to save, so its log is kept small."""
     return max(LEAST_LOG_BYTES, min(4 * snapshot_bytes, AMPLE_LOG_BYTES), snapshot_bytes)
 
 
 class _Parts(Struct):
-    """The parts of a snapshot that are stored so far. ``revision``: that of etcd after the first one."""
+    """The parts of a snapshot that are stored so far. ``revision`` is etcd's revision after the first part was written."""
 
     snapshot_id: str
     count: int = 0
@@ -54,7 +55,7 @@ class _Parts(Struct):
 
 
 class Snapshots:
-    """Writes and reads them, and deletes the part of the log that they cover."""
+    """Writes and reads snapshots, and deletes the part of the log that they cover."""
 
     def __init__(self, state: State, access: Access, *, trailing: int, compact: bool) -> None:
         self._state = state
@@ -65,8 +66,11 @@ class Snapshots:
         self._not_compacted = ""
 
     async def save(self, index: int, chunks: AsyncIterator[bytes]) -> Snapshot:
-        """Stores the state after ``index``, which the log still has. Raises ``Conflict`` if there is a newer snapshot already, and
-        ``StorageFull`` if etcd is full. After other errors, and after the latter, the snapshot may be stored all the same."""
+        """Stores a snapshot of the state after ``index``, which must still be in the log.
+
+        Raises ``Conflict`` if there is a newer snapshot already, and ``StorageFull`` if etcd is full. After any error but ``Conflict``, the
+        snapshot may have been stored anyway.
+        """
         state, held, parts = self._state, self._state.log, _Parts(f"{index:016x}-{secrets.token_hex(4)}")
         if index <= held.base_index:
             raise Conflict(f"a snapshot has replaced the log up to entry {held.base_index}")
@@ -101,7 +105,8 @@ class Snapshots:
             await self._write_part(parts, waiting)
 
     async def _write_part(self, parts: _Parts, waiting: bytearray) -> None:
-        """Takes the next part from ``waiting``. If etcd refuses its size, only makes the parts smaller."""
+        """Writes the next part from ``waiting``. If etcd rejects the part as too large, only halves the part size, and the caller
+        retries."""
         part = bytes(waiting[: self._part_bytes])
         try:
             response = await self._access.put(wire_pb2.PutRequest(key=self._state.keys.part(parts.snapshot_id, parts.count), value=part))
@@ -115,7 +120,7 @@ class Snapshots:
         parts.revision = parts.revision or response.header.revision
 
     async def _name(self, snapshot: Snapshot, parts_revision: int, previous: Snapshot | None, previous_revision: int) -> None:
-        """Makes the snapshot the newest one, and deletes what it replaces: older entries, and the snapshots before the last one."""
+        """Makes the snapshot the newest one, and deletes what it replaces: older entries, and the snapshots before the previous one."""
         keys, held = self._state.keys, self._state.log
         if not held.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
             raise Conflict("the log in etcd has been replaced")
@@ -132,8 +137,11 @@ class Snapshots:
                 raise Conflict("another server has stored a snapshot, or etcd was restored")
 
     async def _discard(self, parts: _Parts, previous_revision: int, *, covered: Snapshot | None = None) -> None:
-        """Deletes the parts, unless a snapshot was named since they were begun. To make room, also deletes the entries and the snapshot
-        before ``covered``. What stays is deleted with later snapshots."""
+        """Deletes the parts of a failed snapshot, unless a snapshot was published since the first part was written.
+
+        If ``covered`` is given, also frees space by deleting the entries and the snapshots that are older than it. Later snapshots delete
+        anything that remains.
+        """
         keys, held = self._state.keys, self._state.log
         deletions = [delete(keys.part(parts.snapshot_id, 0), keys.part(parts.snapshot_id, 999_999))]
         conditions = [is_unchanged(keys.snapshot, previous_revision)]
@@ -149,7 +157,7 @@ class Snapshots:
         try:
             await self._access.compact(revision)
         except Compacted:
-            pass  # somebody else was faster
+            pass  # another client has already compacted
         except RostraError as error:
             problem = str(error)
         if problem and problem != self._not_compacted:
@@ -158,7 +166,8 @@ class Snapshots:
         self._not_compacted = problem
 
     async def read(self, snapshot: Snapshot) -> AsyncIterator[bytes]:
-        """The data, in chunks. Raises ``Unavailable`` if a part is missing: newer snapshots have replaced this one."""
+        """Yields the decompressed data in chunks. Raises ``Unavailable`` if a part is missing, because newer snapshots have replaced this
+        one."""
         unpacker, crc32 = zlib.decompressobj(), 0
         corrupt = f"the snapshot of entry {snapshot.index} in etcd is damaged"
         for number in range(snapshot.parts):

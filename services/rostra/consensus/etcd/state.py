@@ -1,4 +1,8 @@
-"""What this server knows of the cluster: its log, leader, servers and newest snapshot, as read from etcd (implements ``View``)."""
+"""This server's copy of the cluster state in etcd: the log, the leader, the servers and the newest snapshot (implements ``View``).
+
+It does no I/O. ``Follower`` feeds it with the pages of a catch-up and with watch events, and this module verifies that they continue the
+local log. The *metadata keys* are all keys except the log batches and the snapshot data.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from rostra.etcd import wire_pb2
 
 
 class Restored(Exception):
-    """etcd has less of the log than this server, or other entries: it was restored from an older backup, or, if ``is_empty``, emptied."""
+    """etcd has fewer log entries than this server, or different ones. It was restored from an older backup or, if ``is_empty``, emptied."""
 
     def __init__(self, *, is_empty: bool) -> None:
         super().__init__()
@@ -29,7 +33,7 @@ class Found(enum.Enum):
     EMPTY = enum.auto()
     """etcd has nothing below the prefix."""
     NAMELESS = enum.auto()
-    """There is a log, but the cluster ID is gone: an administrator has deleted it, so that every catalog begins anew."""
+    """There is a log, but the cluster ID is gone: an administrator has deleted it, so that every catalog reloads its state."""
     MORE = enum.auto()
     """Another page is needed."""
     ALL = enum.auto()
@@ -37,10 +41,11 @@ class Found(enum.Enum):
 
 
 class State:
-    """Changes only by ``take_page``, ``take_events`` and ``take_batches``. Between two calls it is consistent."""
+    """The cluster state as read from etcd. It changes only through ``take_page``, ``take_events`` and ``take_batches``, and is consistent
+    between calls."""
 
     def __init__(self, keys: Keys, own: PeerId, understood: int) -> None:
-        """``understood``: the highest level of commands that this version understands."""
+        """``understood`` is the highest command level (format version) that this version of rostra can apply."""
         self.keys = keys
         self.id: Final = own
         self._understood = understood
@@ -58,18 +63,18 @@ class State:
         self.revision = 0
         """Every change up to this revision of etcd is known, if ``is_current``."""
         self.is_current = False
-        """Whether the log ends where that in etcd ended at ``revision``. Without that, nothing can be appended."""
+        """Whether the local log has all entries that etcd had at ``revision``. Nothing can be appended otherwise."""
         self.is_restored = False
-        """Whether etcd was restored from an older backup, and nobody has decided yet what to do."""
+        """Whether etcd was restored from an older backup, and no administrator has resolved that yet."""
         self.is_admitted = True
-        """Whether this server may use the log. A new one first shows that it is not of another cluster (``servers.entrance``)."""
+        """Whether this server may use the log. A new server must first verify that the log does not belong to another cluster."""
         self.gaps = 0
-        """How often the log has begun anew without a proof that it follows what this server had."""
+        """How often the local log was reset without proof that the new entries continue the old ones."""
         self._asked_after: Place | None = None
         """The end of the log at the last ``page_request``."""
         self._configuration: Configuration | None = None
 
-    # -- the view of the services ------------------------------------------------------------------------------------
+    # -- the View interface, for ConsensusService --------------------------------------------------------------------
 
     @property
     def cluster_id(self) -> str:
@@ -83,7 +88,7 @@ class State:
 
     @property
     def configuration(self) -> Configuration:
-        """The running servers. All are voters, since there are no others here."""
+        """The running servers. All are voters, because the etcd backend has no learners."""
         if self._configuration is None:
             members = [Member(PeerId(one.node_id, one.process), Suffrage.VOTER, one.name, one.address) for one in self.servers.values()]
             self._configuration = Configuration(self.cluster_id, tuple(sorted(members, key=lambda member: member.id)), self.level)
@@ -91,7 +96,7 @@ class State:
 
     @property
     def commit_index(self) -> int:
-        """Everything in etcd is committed."""
+        """The last index, because every entry in etcd is committed."""
         return self.log.last_index
 
     @property
@@ -105,7 +110,7 @@ class State:
         return None if self.newest is None else self.describe(self.newest)
 
     def describe(self, snapshot: Snapshot) -> SnapshotMeta:
-        """A snapshot as the services know it."""
+        """Converts a snapshot record to the ``SnapshotMeta`` that the consensus service uses."""
         configuration = Configuration(self.cluster_id, (), self.level).encode()
         return SnapshotMeta(
             snapshot.id, self.cluster_id, snapshot.index, snapshot.term, snapshot.time_ns, configuration, configuration_index=snapshot.index
@@ -114,7 +119,8 @@ class State:
     # -- catching up -------------------------------------------------------------------------------------------------
 
     def page_request(self, limit: int = PAGE) -> wire_pb2.TxnRequest:
-        """Reads everything at one revision: the log from the last known batch on, up to ``limit`` batches, and all small keys."""
+        """Returns a transaction that reads, at one revision, up to ``limit`` batches starting with the last known one, and all metadata
+        keys."""
         keys, last = self.keys, self.log.last
         self._asked_after = last
         start = keys.log_start if last is None else keys.log(last.first)
@@ -127,9 +133,9 @@ class State:
         return transaction((), [wire_pb2.RequestOp(request_range=each) for each in ranges])
 
     def take_page(self, response: wire_pb2.TxnResponse) -> Found:
-        """Takes the response to the last ``page_request``. Raises ``Restored``."""
+        """Applies the response to the last ``page_request``. Raises ``Restored`` if etcd has lost entries that this server has."""
         if self.log.last != self._asked_after:  # the page may be older than the log, so it proves nothing
-            self.is_current = False  # the log stands still until the next one
+            self.is_current = False  # freeze the log until the next page arrives
             return Found.MORE
         batches, beginning, head, tail = (each.response_range for each in response.responses)
         small = {kv.key: kv for kv in (*head.kvs, *tail.kvs)}
@@ -141,7 +147,7 @@ class State:
             self._stop_restored(is_empty=True)
         if self.cluster is not None and (cluster is None or cluster.id != self.cluster.id):
             self._forget_cluster()
-            return Found.MORE  # this page began where the log of the former cluster ended
+            return Found.MORE  # this page started where the log of the former cluster ended
         if cluster is None:
             return Found.NAMELESS
         if not batches.kvs:
@@ -161,14 +167,16 @@ class State:
         return Found.ALL
 
     def _forget_cluster(self) -> None:
-        """Begins anew. The next page is that of a new server."""
+        """Resets the state, so that the next page is read as on a new server."""
         self.log.begin_at(1, 0)
         self.cluster, self.cluster_revision, self.newest, self.previous, self.is_current = None, 0, None, None, False
         self.is_restored = False
 
     def _is_continued(self, found: wire_pb2.KeyValue, oldest: wire_pb2.KeyValue) -> bool:
-        """Whether the log in etcd provably follows this one. Raises ``Restored`` if it provably does not. ``found``: the first batch in
-        etcd from the last known one on. ``oldest``: its first batch of all."""
+        """Whether the log in etcd provably continues the local log. Raises ``Restored`` if it provably does not.
+
+        ``found`` is the first batch in etcd at or after the last known one. ``oldest`` is the oldest batch in etcd.
+        """
         last, first = self.log.last, self.keys.first_index(found.key)
         if last is None:
             return False
@@ -183,14 +191,15 @@ class State:
         return False
 
     def _begin_anew(self, first: int, record: wire_pb2.KeyValue | None) -> None:
-        """Drops the log. The state machines load the snapshot in ``record``, like those of a server that has just started."""
+        """Drops the local log, and continues at index ``first``. The state machines then load the snapshot in ``record``, as after a server
+        start."""
         newest = None if record is None else decode_record(record, Snapshot)
         if first - 1 > (0 if newest is None else newest.index):
             raise Conflict(f"the log in etcd begins at entry {first}, and the snapshot of what is before is missing")
         if self.log.last is None:
             self.log.begin_at(first, newest.term if newest is not None and newest.index == first - 1 else 0 if first == 1 else None)
         else:
-            self.log.begin_at(first, None)  # no state machine may go on from there, whatever its term
+            self.log.begin_at(first, None)  # no state machine may resume here without the snapshot, whatever its term
             self.gaps += 1
 
     def _stop_restored(self, *, is_empty: bool = False) -> NoReturn:
@@ -200,8 +209,11 @@ class State:
     # -- changes -----------------------------------------------------------------------------------------------------
 
     def take_batches(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
-        """Adds the batches in these keys, except known ones. ``is_proven``: the same response of etcd shows that it has this log. Raises
-        ``Unproven``, and as ``take_batch``."""
+        """Adds the batches in these keys, skipping known ones.
+
+        ``is_proven`` means that the same etcd response proves that they continue the local log. Without it, raises ``Unproven`` for a batch
+        that does not name its predecessor. Also raises the errors of ``take_batch``.
+        """
         log, first_index = self.log, self.keys.first_index
         for kv in kvs:
             first = first_index(kv.key)
@@ -212,7 +224,8 @@ class State:
                 self.take_batch(first, batch, kv.value)
 
     def take_batch(self, first: int, batch: Batch, value: bytes) -> None:
-        """Adds a batch, except a known one. Raises ``Behind`` if it does not follow the last one, and ``Unsupported``."""
+        """Adds a batch, unless it is known. Raises ``Behind`` if it does not follow the last one, and ``Unsupported`` if its command level
+        is too new."""
         if batch.level > self._understood:
             raise Unsupported(
                 f"the log in etcd has commands of level {batch.level}, and this version of rostra understands level {self._understood}: "
@@ -222,12 +235,13 @@ class State:
             self._lose_place()
 
     def _lose_place(self) -> NoReturn:
-        """The log can only grow again after a catch-up."""
+        """Marks the log as out of date, and raises ``Behind``. The log can grow again only after a catch-up."""
         self.is_current = False
         raise Behind
 
     def take_events(self, response: wire_pb2.WatchResponse) -> None:
-        """Takes the changes that a watch reports. Raises as ``take_batches``. After ``Unproven``, they may be taken again."""
+        """Applies the changes that a watch reports. Raises the errors of ``take_batches``. After ``Unproven``, the same response may be
+        applied again."""
         keys = self.keys
         for event in response.events:
             kv = event.kv
@@ -239,12 +253,13 @@ class State:
         self.revision = max(self.revision, response.header.revision)
 
     def cluster_changed(self, cluster: Cluster, revision: int) -> None:
-        """The level of commands was raised."""
+        """Stores a new value of the ``cluster`` key, such as a raised command level, unless a newer revision is known."""
         if revision > self.cluster_revision:
             self.cluster, self.cluster_revision, self._configuration = cluster, revision, None
 
     def _take_changed(self, kv: wire_pb2.KeyValue) -> None:
-        """A watch may have begun on an etcd that was restored meanwhile, so a snapshot must be one of this log."""
+        """Applies a metadata key from a watch. etcd may have been restored before the watch started, so a snapshot must match the local
+        log."""
         if kv.key == self.keys.snapshot:
             snapshot = decode_record(kv, Snapshot)
             if not self.log.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
@@ -276,12 +291,13 @@ class State:
         elif key == self.keys.leader:
             self.leader = None
         elif key == self.keys.snapshot:
-            self.newest_revision = 0  # the next snapshot takes its place
+            self.newest_revision = 0  # the next snapshot replaces it
         elif key.startswith(self.keys.servers_start):
             self.servers.pop(key.removeprefix(self.keys.servers_start).decode(), None)
         self._configuration = None
 
     def _forget(self) -> None:
-        """Every server follows the snapshots, or its memory would grow without end."""
+        """Drops the entries that the newest snapshot has trimmed from etcd. Every server does this, or its memory would grow without
+        limit."""
         if self.newest is not None:
             self.log.forget(self.newest.log_from)

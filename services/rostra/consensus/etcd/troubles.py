@@ -1,4 +1,5 @@
-"""The troubles that a server has with etcd, and with the other servers of its log (docs/reference/status.md#troubles)."""
+"""Publishes the persistent problems (troubles) that a server has with etcd or with the other servers, so that ``rostra status`` shows them
+(docs/reference/status.md#troubles)."""
 
 from __future__ import annotations
 
@@ -12,7 +13,8 @@ LOOK_S: Final = 0.5
 
 
 async def report_troubles(find: Callable[[], Mapping[str, str]]) -> None:
-    """Runs until cancelled. ``find`` returns the details of the present troubles, by kind."""
+    """Polls ``find`` until cancelled, reports the problems that it returns, and clears those that are gone. ``find`` returns a map from the
+    kind of each current problem to its details."""
     found: Mapping[str, str] = {}
     try:
         while True:

@@ -1,4 +1,7 @@
-"""The log for a server whose roles have not started. A visitor has no lease, so it is no member and never leads."""
+"""Lets an agent read and append to the log in etcd before its roles have started.
+
+This client holds no lease, so it is not a member of the cluster and never becomes the leader.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,8 @@ from rostra.version import COMMAND_LEVEL
 
 
 class Visitor:
-    """``read`` and ``append`` need a running ``run``. The methods raise the errors of ``Access``."""
+    """A client of the log in etcd that is not a cluster member. ``read`` and ``append`` work only while ``run`` is running. The methods
+    raise the errors of ``Access``."""
 
     def __init__(self, access: Access, prefix: str, *, first_index: int, rng: random.Random) -> None:
         self.prefix = prefix
@@ -37,7 +41,7 @@ class Visitor:
         return [server.name for server in self._state.servers.values()]
 
     async def cluster_id(self, within_s: float) -> str:
-        """Asks etcd for the ID of the log, and changes nothing. Empty if there is no log."""
+        """Reads the cluster ID from etcd without changing anything. Returns an empty string if there is no log."""
         found = await self._access.range(get(self._state.keys.cluster).request_range, within_s=within_s)
         return decode_record(found.kvs[0], Cluster).id if found.kvs else ""
 

@@ -1,4 +1,5 @@
-"""One watch on one member of etcd. It ends when the member loses contact with the others, or is given up because it hangs."""
+"""One watch on one etcd member. It fails when the member loses contact with the other members, or when the caller cancels it because the
+member hangs."""
 
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ Result = TypeVar("Result")
 
 
 class Watch:
-    """An async context manager. ``read`` returns the changes in order. After any error, begin a new watch after the last known revision."""
+    """An async context manager. ``read`` returns the changes in order. After any error, start a new watch after the last known revision."""
 
     def __init__(self, call: Any, request: wire_pb2.WatchCreateRequest) -> None:
         self._call = call
@@ -40,14 +41,17 @@ class Watch:
         self._call.cancel()
 
     def give_up(self) -> None:
-        """Ends the watch. Who begins or reads it gets ``Unavailable``."""
+        """Cancels the watch. A task that is starting or reading it gets ``Unavailable``."""
         self._is_given_up = True
         if self._step is not None and not self._step.expired():
             self._step.reschedule(0)
 
     async def _wait_for(self, step: Awaitable[Result]) -> Result:
-        """The result of a step, unless the watch is given up. Cancelling the call is not enough: a write waits for ever on a connection
-        that was never answered, and a read ends as if this task were cancelled."""
+        """Awaits one operation on the stream, and raises ``Unavailable`` if ``give_up`` is called.
+
+        Cancelling the gRPC call is not enough: a write blocks forever on a connection whose peer never responded, and a read fails as if
+        this task had been cancelled.
+        """
         try:
             async with asyncio.timeout(0 if self._is_given_up else None) as self._step:
                 return await step
@@ -57,9 +61,11 @@ class Watch:
             self._step = None
 
     async def read(self) -> wire_pb2.WatchResponse:
-        """Waits for the next changes. A response without any, the first one too, says that there were none up to its revision. Raises
-        ``Compacted`` if etcd has forgotten some of them, ``Forbidden`` if the user may not read them, and ``Unavailable`` if the watch
-        broke."""
+        """Waits for the next changes. An empty response, including the first one, means that nothing changed up to its revision.
+
+        Raises ``Compacted`` if etcd has discarded some of the changes, ``Forbidden`` if the user may not read them, and ``Unavailable`` if
+        the watch broke.
+        """
         try:
             reply = await self._wait_for(self._call.read())
         except aio.AioRpcError as error:

@@ -1,7 +1,8 @@
-"""Group commit: the commands of all callers that wait go into one batch, and one transaction at a time appends them.
+"""Appends commands to the log in etcd with group commit: all waiting commands go into one batch, and one transaction is in flight at a
+time.
 
-A batch keeps its nonce in all attempts. Whichever way a batch comes to this server, its nonce is compared, so an attempt whose response was
-lost is recognised, and no command is appended twice.
+A batch keeps its nonce across all attempts, and every batch that this server receives is compared with that nonce. So an attempt that
+succeeded but whose response was lost is recognised, and no command is appended twice.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from rostra.etcd import wire_pb2
 
 BATCH_BYTES: Final = 256 * 1024
 """Maximum size of a batch with the commands of several callers. A large command is alone in its batch.
-By default, etcd takes up to 1.5 MiB. A batch that it refuses as too large is halved."""
+By default, etcd accepts up to 1.5 MiB. A batch that it refuses as too large is halved."""
 RETRY_S: Final = 0.1
 """Pause before the next attempt if etcd refuses a batch that an earlier attempt may still append."""
 
@@ -89,7 +90,7 @@ class Writer:
         return future
 
     async def run(self) -> None:
-        """Appends batches until cancelled. Commands that are still undecided then get ``UnknownOutcome`` or ``NotReady``."""
+        """Appends batches until cancelled. Commands without an outcome then fail with ``UnknownOutcome`` or ``NotReady``."""
         sent: list[_Waiting] = []
         try:
             while True:
@@ -104,8 +105,8 @@ class Writer:
                 _decide(one, NotReady("this server is stopping"))
 
     async def stand(self, leader: Callable[[int], bytes], lease: int) -> int:
-        """Tries to become leader: appends the first entry of the next term together with the ``leader`` key, whose value ``leader`` makes
-        for the term. Returns the term, or 0 if there is a leader."""
+        """Tries to become the leader by appending the first entry of the next term together with the ``leader`` key. The callback
+        ``leader`` builds the key's value for a term. Returns the term, or 0 if there is already a leader."""
         async with self._turn:
             nonce = secrets.token_bytes(NONCE_BYTES)
             place = await self._commit(
@@ -117,7 +118,7 @@ class Writer:
             return 0 if place is None else place[1]
 
     async def state_date(self, term: int) -> None:
-        """Appends the date as the leader of that term. Raises ``RostraError``."""
+        """Appends a no-op entry that records the wall clock, as the leader of ``term``. Raises ``RostraError``."""
 
         def make() -> Batch:
             if term != self._log.last_term:
@@ -129,7 +130,7 @@ class Writer:
             await self._commit(nonce, make, lambda: True)
 
     def _next_group(self) -> list[_Waiting]:
-        """The first callers, as many as fit into a batch. All of a group want the same term, or any."""
+        """Dequeues as many waiting writes as fit into one batch. All writes of a group have the same ``only_in_term``."""
         group: list[_Waiting] = []
         size = 0
         while self._waiting and size < BATCH_BYTES:
@@ -156,7 +157,7 @@ class Writer:
             start += len(own)
 
     async def _outcomes(self, commands: Sequence[bytes], only_in_term: int, is_wanted: Callable[[], bool]) -> list[Outcome]:
-        """Appends the commands in order: as one batch, if etcd takes that."""
+        """Appends the commands in order, and returns their outcomes. Uses one batch, and splits it if etcd rejects it as too large."""
         nonce, began = secrets.token_bytes(NONCE_BYTES), time.perf_counter()
 
         def make() -> Batch:
@@ -171,7 +172,7 @@ class Writer:
                 before = await self._outcomes(commands[:half], only_in_term, is_wanted)
                 return before + await self._outcomes(commands[half:], only_in_term, is_wanted)
             advice = f"raise --max-request-bytes of every member of etcd to {MAX_MESSAGE_BYTES}"
-            return [BadRequest(f"{error}: the write has {len(commands[0])} bytes; {advice}", field="value")]  # nobody repeats this error
+            return [BadRequest(f"{error}: the write has {len(commands[0])} bytes; {advice}", field="value")]  # clients do not retry this
         except RostraError as error:
             return [error for _ in commands]
         if place is None:
@@ -188,8 +189,8 @@ class Writer:
         is_wanted: Callable[[], bool],
         election: Callable[[Batch], Election] | None = None,
     ) -> tuple[int, int] | None:
-        """Tries to append until the batch is in the log. Returns its first index and term, or None if another server leads already, or if
-        nobody waits any more. Any error but ``UnknownOutcome`` means that the batch will never be appended."""
+        """Retries until the batch is in the log, and returns its first index and term. Returns None if another server is already the
+        leader, or if no caller is waiting any more. Any error except ``UnknownOutcome`` means that the batch will never be appended."""
         held, state = self._log, self._follower.state
         open_at = 0  # the index at which an earlier attempt may have succeeded, or still may
         while True:
@@ -201,7 +202,7 @@ class Writer:
             if open_at and held.has_skipped:
                 raise UnknownOutcome("the answer of etcd was lost, and the log has been trimmed since")
             if open_at <= held.last_index:
-                open_at = 0  # another batch has the place, so the attempt has failed permanently
+                open_at = 0  # another batch has that index, so the attempt has failed permanently
                 held.seek(nonce)
             batch, first = make(), held.last_index + 1
             request = append_request(state.keys, held, batch, None if election is None else election(batch))
@@ -210,7 +211,7 @@ class Writer:
                 response = await self._access.txn(request)
             except OutOfSpace as error:
                 if await self._is_absent() and not open_at:
-                    raise Refused(str(error)) from None  # every server would get this answer
+                    raise Refused(str(error)) from None  # every server would get this error
                 open_at = first
                 await asyncio.sleep(RETRY_S)
             except UnknownOutcome:
@@ -226,7 +227,7 @@ class Writer:
                 LOST.inc()
                 if await self._learn(response):
                     return None
-                open_at = first  # the request may have been sent twice: the first time with success, the second time too late
+                open_at = first  # the request may have been sent twice, and the first copy may have succeeded
 
     async def _is_absent(self) -> bool:
         """Whether it is certain that etcd does not have the batch now."""
@@ -236,7 +237,8 @@ class Writer:
             return False
 
     async def _learn(self, response: wire_pb2.TxnResponse) -> bool:
-        """Takes what stands in the way of a batch. Returns whether it is only the leader."""
+        """Handles a failed append by adding the batches that other servers appended first. Returns True if the only obstacle was an
+        existing leader."""
         found, *leader = (each.response_range.kvs for each in response.responses)
         if found:
             await self._follower.take(found)

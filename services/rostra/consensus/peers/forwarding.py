@@ -46,7 +46,7 @@ class ForwardStream(PeerStream[consensus_pb2.ProposeRequest, consensus_pb2.Propo
         await self.write(consensus_pb2.ProposeRequest(batch=consensus_pb2.ProposalBatch(proposals=proposals)))
 
     async def receive(self) -> list[tuple[int, Outcome]]:
-        """The next results."""
+        """Waits for the next results, and returns each with the sequence number of its proposal."""
         results = (await self.read()).results.results
         return [
             (each.sequence, error_from_detail(each.error) if each.HasField("error") else Committed(each.index, each.term))
@@ -70,7 +70,7 @@ class Forwarder:
         self._waiting: dict[int, asyncio.Future[Outcome]] = {}
 
     async def propose(self, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> list[Outcome]:
-        """Returns the outcomes. Raises an error only if nothing was sent. A proposal that was sent but not answered is an
+        """Returns the outcomes. Raises an error only if nothing was sent. A proposal that was sent but got no response has the outcome
         ``UnknownOutcome``."""
         loop = asyncio.get_running_loop()
         until = loop.time() + timeout_s
@@ -79,7 +79,7 @@ class Forwarder:
         first, self._next = self._next, self._next + len(commands)
         futures: list[asyncio.Future[Outcome]] = [loop.create_future() for _ in commands]
         self._waiting.update(enumerate(futures, first))
-        # A write blocks while the leader hangs, and gRPC would end the stream for all callers if it were cancelled. So a task does it.
+        # A write blocks while the leader hangs, and gRPC would close the stream for all callers if it were cancelled. So a task does it.
         sender = loop.create_task(self._send(first, commands, only_in_term, level, timeout_s), name="consensus: forward proposals")
         self._senders.add(sender)
         sender.add_done_callback(self._senders.discard)
@@ -98,7 +98,7 @@ class Forwarder:
                 self._waiting.pop(number, None)
 
     async def _send(self, first: int, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> None:
-        """Sends the commands, unless they were given up meanwhile. The caller gets an error through the future of the first one."""
+        """Sends the commands, unless the caller has stopped waiting. An error is reported through the future of the first command."""
         async with self._sending:
             future = self._waiting.get(first)
             if future is None or future.done():
@@ -112,7 +112,7 @@ class Forwarder:
                     future.set_exception(error)
 
     def keep_open(self) -> bool:
-        """Has ``run`` open the stream again if it broke. Returns whether it is open now."""
+        """Whether the stream is open now. If it is not, ``run`` opens it in the background."""
         self._wanted.set()
         return self._opened.is_set()
 
@@ -148,7 +148,7 @@ class Forwarder:
             await asyncio.sleep(self._peers.pause_s(failures))
 
     def give_up(self, reason: str) -> None:
-        """Answers every undecided proposal, also one that waits to be sent, with ``UnknownOutcome``."""
+        """Completes every pending proposal with ``UnknownOutcome``, including those that have not been sent yet."""
         for future in self._waiting.values():
             if not future.done():
                 future.set_result(UnknownOutcome(reason))

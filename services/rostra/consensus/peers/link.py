@@ -1,5 +1,5 @@
-"""The connection that carries Raft messages to one peer: a queue and a stream, which is opened again after a failure. Raft repeats
-messages that a broken stream loses."""
+"""Carries Raft messages to one peer, with a queue and a stream that is reopened after a failure. Messages may be lost when the stream
+breaks; Raft resends them."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _DROPPED = Counter("rostra_consensus_dropped_messages_total", "Messages to a pee
 
 
 class PeerAccess(Protocol):
-    """What is needed to connect to a peer, repeatedly. ``Peers`` provides it."""
+    """The part of ``Peers`` that is needed to connect and reconnect to a peer."""
 
     lost: Callable[[PeerId], None]
 
@@ -45,7 +45,7 @@ class PeerAccess(Protocol):
 
 
 class PeerStream(BidiStream[Request, Response]):
-    """A stream to one server. It does not open if another node answers at the address."""
+    """A stream to one server. Opening it fails if a different node responds at the address."""
 
     def __init__(self, peer: PeerId, method: Any, *opening: Request) -> None:
         super().__init__(method, *opening)
@@ -83,7 +83,7 @@ class Link:
         self._connected = False
 
     def put(self, message: Message) -> None:
-        """Queues a message. All that are queued in one turn of the event loop leave together."""
+        """Queues a message. All messages that are queued in one iteration of the event loop are sent together."""
         if len(self._waiting) >= MAX_WAITING:
             _DROPPED.labels(self._peer.node_id).inc(len(self._waiting))
             self._waiting.clear()

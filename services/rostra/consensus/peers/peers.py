@@ -2,7 +2,7 @@
 
 Delivery does not need to be reliable: Raft repeats the messages that a broken stream loses. Gossip gives the address for each node ID, and
 the last known one is kept. Until gossip shows one, the address from the configuration is used. When the address of a peer changes, the
-channel to the old one is closed, which ends every stream and call on it.
+channel to the old one is closed, which cancels every stream and call on it.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ RECONNECT_S: Final = (0.01, 0.5)
 CALL_TIMEOUT_S: Final = 2.0
 
 MAX_LINKS: Final = 64
-"""Maximum number of links, unless the peers are members. Messages also arrive from former or future members, and with invented IDs. This
-limits how many of those get a response."""
+"""Once there are this many links, new ones are opened only to members. Messages also arrive from former or future members, and with made-up
+IDs. This limits how many such senders get a response."""
 
 T = TypeVar("T")
 
@@ -71,8 +71,11 @@ class AddressBook:
         return self._configuration().by_id
 
     def find(self, peer: PeerId) -> str:
-        """HOST:PORT, or empty if no address is known. If gossip shows several addresses, every server uses the one from the configuration.
-        If some servers used the copy and others the original, the two processes could give the same vote twice."""
+        """Returns the peer's HOST:PORT, or an empty string if it is unknown.
+
+        Gossip shows several addresses if a second process runs on a copy of the peer's data directory. Every server then uses the address
+        from the Raft configuration. If some servers used the copy and others the original, the peer could vote twice.
+        """
         claimed = self._by_gossip.get(peer.node_id, ())
         if len(claimed) == 1:
             return claimed[0]
@@ -93,14 +96,15 @@ class Peers:
         self.lost: Callable[[PeerId], None] = lambda _: None
         """Called when messages in flight to a peer were lost."""
         self.by_gossip: Callable[[], Iterable[str]] = tuple
-        """The node IDs of the servers that gossip shows. A server that is new, or lags, does not have its leader in the configuration."""
+        """Returns the node IDs of the servers that gossip shows. They are needed because a new or lagging server may not have its leader in
+        its Raft configuration."""
         self.tickets = Tickets()
         self.ticket_check = TicketCheck(self._other_servers, self._ask_for_ticket)
         self._links: dict[PeerId, Link] = {}
         self._forwarders: dict[PeerId, Forwarder] = {}
         self._tasks: asyncio.TaskGroup | None = None
         self._channels: dict[tuple[str, str], tuple[PeerId, aio.Channel]] = {}
-        """By node ID and address, with the peer that the address was found for."""
+        """The open channels by node ID and address, each with the peer for which the address was looked up."""
         self._closing: set[asyncio.Task[None]] = set()
         book.on_change = self._close_outdated
 
@@ -176,13 +180,13 @@ class Peers:
             return await stream.finish(offset) >= meta.index
 
     async def ask_status(self, address: str) -> consensus_pb2.ConsensusServiceGetStatusResponse:
-        """The status of the server at that address."""
+        """Returns the status of the server at that address."""
         async with self.connector.connect(address) as channel:
             request = consensus_pb2.ConsensusServiceGetStatusRequest()
             return await _asked(ConsensusServiceStub(channel).GetStatus(request, timeout=CALL_TIMEOUT_S))
 
     async def ask_status_of(self, peer: PeerId, timeout_s: float) -> consensus_pb2.ConsensusServiceGetStatusResponse:
-        """The status of a known server, over the connection that is kept to it."""
+        """Returns the status of a known server, using the persistent connection to it."""
         return await _asked(self._consensus_of(peer).GetStatus(consensus_pb2.ConsensusServiceGetStatusRequest(), timeout=timeout_s))
 
     def gossip_of(self, peer: PeerId) -> GossipClient:
@@ -196,7 +200,8 @@ class Peers:
         return [peer for peer in known if peer.node_id != self.identity.id]
 
     async def _ask_for_ticket(self, peer: PeerId) -> consensus_pb2.ConsensusServiceGetStatusResponse:
-        """Waits for the connection: a server that has just started calls before this one has connected to it again."""
+        """Requests the peer's status in order to verify a ticket, the secret with which a server proves that it is one. Waits for the
+        connection, because a restarted server may call before this one has reconnected to it."""
         request = consensus_pb2.ConsensusServiceGetStatusRequest(ticket_for=self.identity.id)
         return await _asked(self._consensus_of(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
 
@@ -211,7 +216,7 @@ class Peers:
         return await _asked(self._consensus_of(leader).TransferLeadership(request, timeout=HOLD_S))
 
     async def ask_for_configuration(self, leader: PeerId) -> consensus_pb2.GetConfigurationResponse:
-        """The membership from the leader."""
+        """Returns the Raft configuration as the leader knows it."""
         return await _asked(self._consensus_of(leader).GetConfiguration(consensus_pb2.GetConfigurationRequest(), timeout=CALL_TIMEOUT_S))
 
     def _consensus_of(self, leader: PeerId) -> ConsensusServiceAsyncStub:
@@ -221,7 +226,7 @@ class Peers:
         return ConsensusServiceStub(channel)
 
     def channel(self, peer: PeerId) -> aio.Channel | None:
-        """A channel to the current address of the peer; None if no address is known."""
+        """Returns a channel to the current address of the peer, or None if no address is known."""
         self._close_outdated()
         address = self.book.find(peer)
         if not address:
@@ -232,7 +237,8 @@ class Peers:
         return self.with_ticket(self._channels[key][1], peer.node_id)
 
     def _close_outdated(self) -> None:
-        """Closes the channels of peers that have another address now. A peer without one may still await answers, as after its removal."""
+        """Closes the channels of peers whose address has changed. The channel of a peer without a known address stays open, because that
+        peer may still be waiting for responses, for example after its removal."""
         if self._tasks is None:
             return
         for (node_id, address), (peer, channel) in tuple(self._channels.items()):
@@ -243,7 +249,7 @@ class Peers:
                 closing.add_done_callback(self._closing.discard)
 
     def with_ticket(self, channel: aio.Channel, node_id: str) -> aio.Channel:
-        """The channel to a server, with calls that prove to it that they come from a server."""
+        """Wraps the channel so that every call carries a ticket, a secret that proves to the receiver that the caller is a server."""
         return MetadataChannel(channel, TICKET_KEY, self.tickets.to(node_id))
 
     def address(self, peer: PeerId) -> str:
@@ -251,7 +257,7 @@ class Peers:
         return self.book.find(peer)
 
     def hello(self) -> common_pb2.Hello:
-        """The Hello of this server."""
+        """Returns the Hello message with which this server identifies itself at the start of a stream."""
         return make_hello(self.identity, "consensus", self.cluster_id())
 
     def pause_s(self, failures: int) -> float:

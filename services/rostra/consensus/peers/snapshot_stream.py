@@ -14,14 +14,14 @@ from rostra.errors import Timeout
 from rostra.v1 import raft_pb2
 
 SNAPSHOT_TIMEOUT_S: Final = 60.0
-"""Sending fails if the peer neither accepts a chunk nor answers for this long."""
+"""Sending fails if the peer neither accepts a chunk nor responds for this long."""
 
 
 class SnapshotStream(BidiStream[raft_pb2.InstallSnapshotRequest, raft_pb2.InstallSnapshotResponse]):
     """Sends a snapshot in chunks. Each method raises ``Timeout`` if the peer does not react within ``SNAPSHOT_TIMEOUT_S``."""
 
     async def resume_at(self) -> int:
-        """The next offset that the peer needs. Raises the peer's error if it refuses the snapshot."""
+        """Returns the next offset that the peer needs. Raises the peer's error if it refuses the snapshot."""
         async with _time_limit():
             return (await self._answer()).received_bytes
 
@@ -32,7 +32,8 @@ class SnapshotStream(BidiStream[raft_pb2.InstallSnapshotRequest, raft_pb2.Instal
             await self.write(raft_pb2.InstallSnapshotRequest(chunk=chunk))
 
     async def finish(self, offset: int) -> int:
-        """Ends the snapshot. Returns the last index that the installed snapshot covers."""
+        """Sends the end marker, and waits until the peer has installed the snapshot. Returns the last index that the installed snapshot
+        covers."""
         async with _time_limit():
             await self.write(raft_pb2.InstallSnapshotRequest(chunk=raft_pb2.SnapshotChunk(offset=offset, last=True)))
             while (response := await self._answer()).WhichOneof("content") != "installed_index":

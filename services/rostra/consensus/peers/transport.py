@@ -1,4 +1,4 @@
-"""The interface through which the driver reaches the other servers."""
+"""The interface through which the Raft driver sends messages, snapshots and forwarded proposals to the other servers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rostra.errors import NotLeader
 
 
 class Transport(Protocol):
-    """Messages may be lost, duplicated and reordered: the protocol repeats them where necessary."""
+    """The connections to the other servers. Messages may be lost, duplicated and reordered: Raft resends them where necessary."""
 
     def send(self, message: Message) -> None:
         """Sends a message after the earlier ones, or drops it. Never blocks. Calls ``Core.unreachable`` if the connection breaks."""
@@ -28,12 +28,12 @@ class Transport(Protocol):
         ...
 
     def leader_changed(self, leader: PeerId) -> None:
-        """There is a new leader. Proposals that were forwarded to a former leader are given up, since it may hang and never answer."""
+        """Reports a new leader. Proposals that were forwarded to a former leader are abandoned, because it may hang and never respond."""
         ...
 
 
 class NoTransport:
-    """For a server without peers."""
+    """A ``Transport`` for a server without peers."""
 
     def send(self, message: Message) -> None:
         """Does nothing."""

@@ -15,7 +15,7 @@ from rostra.v1 import raft_pb2
 
 MAX_BATCH_BYTES: Final = 768 * 1024
 """Maximum size of the entries in one message of a stream. A single append has at most 256 KiB, or one entry. So a message stays below
-the 1 MiB that version 0.2 takes, unless it has a command of level 3."""
+the 1 MiB that version 0.2 accepts, unless it has a command of level 3."""
 
 
 def message_to_proto(message: Message, into: raft_pb2.RaftMessage | None = None) -> raft_pb2.RaftMessage:
@@ -84,7 +84,7 @@ def check_count(number: int) -> int:
 
 
 def size_of(message: Message) -> int:
-    """The bytes for which a message counts in a batch."""
+    """Returns the approximate size of a message in bytes, for limiting the size of a batch."""
     return sum(len(each.data) + 32 for each in message.entries) if isinstance(message, messages.AppendRequest) else 64
 
 

@@ -1,10 +1,10 @@
-"""The Raft engine: the asyncio shell of ``rostra.consensus.core``.
+"""The Raft engine: performs the I/O, with asyncio, for the pure protocol in ``rostra.consensus.core``.
 
 ``servicer``        RaftService: messages, snapshots and bootstrap proposals of other servers
 ``driver``          runs the core in turns; the public API of one server
 ``proposer``        collects proposals and appends them to the log
-``reads``           readers that share one request to the core
-``state_machines``  snapshots of the attached state machines, the size of the log, and what the disk has yet to do
+``reads``           linearizable reads; concurrent readers share one request to the core
+``state_machines``  snapshots of the attached state machines, the size of the log, and pending disk work
 ``membership``      Raft's members, for operators
 ``servers``         the servers that gossip shows
 ``bootstrap``       the first configuration of a cluster of several servers

@@ -1,14 +1,17 @@
-"""The first configuration of a cluster of several servers (``-bootstrap-expect N``). They agree on it before any of them has a log.
+"""Bootstraps a new Raft cluster: with ``-bootstrap-expect N``, the servers agree on the first configuration before any of them has a log.
 
-1. The servers wait until gossip shows N servers that expect N, or that have no expectation, and none that belongs to a cluster.
-2. Of those that expect N, the server with the lowest node ID proposes a configuration that names every store, and the first index of the
-   log. It collects a durable promise from each server, in order of node ID.
-3. A server promises only one configuration. If it is asked for another one, it returns the promised one, and the proposer continues with
+1. The servers wait until gossip shows N servers that expect N or have no expectation, and none that belongs to a cluster.
+2. Of those that expect N, the server with the lowest node ID proposes a configuration and the first index of the log. The configuration
+   names every *store*, that is, every server together with the ID of its log on disk. The proposer collects a durable promise from each
+   server, in order of node ID.
+3. A server promises only one configuration. If it receives another proposal, it returns the promised one, and the proposer continues with
    that one.
 4. The configuration is written only after all servers have promised it.
 
 So two halves of a fleet that find each other late cannot start two clusters that share a server. If a proposer dies half-way, the next one
 completes its proposal instead of contradicting it. docs/design/bootstrap.md states the assumptions.
+
+A server's *command level* is the version of the command format that it understands, and so shows which bootstrap features it has.
 """
 
 from __future__ import annotations
@@ -47,18 +50,18 @@ log = logging.getLogger("rostra.consensus")
 RETRY_S: Final = 0.25
 CALL_TIMEOUT_S: Final = 2.0
 LOOK_S: Final = 2.0
-"""How long a server that may start a cluster alone looks for an existing one among the members."""
+"""How long a server that may start a single-server cluster first searches gossip for an existing cluster."""
 JUMP_LEVEL: Final = 7
 """From this command level on, a restore can raise the indexes of a running cluster."""
 ANY_EXPECT_LEVEL: Final = 7
 """From this command level on, servers without ``-bootstrap-expect`` take part in a bootstrap."""
 FIRST_INDEX_LEVEL: Final = 6
-"""A server of a lower level begins its log at 1, whatever it was asked to promise."""
+"""From this command level on, a log can start at an index above 1. An older server starts at 1, whatever it has promised."""
 WAS_ADMITTED: Final = "this server was admitted to an existing cluster, and starts no other"
 
 
 class _Stored(Configuration, frozen=True):
-    """The file of a promise. It can also be read as a configuration."""
+    """The content of the promise file. It can also be decoded as a ``Configuration``."""
 
     first_index: int = 1
 
@@ -68,7 +71,7 @@ class _TooFewServers(Conflict):
 
 
 class Promises:
-    """The promise of this server. It is on disk if the server has a data directory."""
+    """This server's promise to take part in one bootstrap only. It is stored on disk if the server has a data directory."""
 
     def __init__(
         self, consensus: Consensus, directory: Path | None, expect: int, *, was_admitted: bool = False, remembered: Callable[[], str] = str
@@ -87,13 +90,16 @@ class Promises:
         return self._promised
 
     def require_new_server(self) -> None:
-        """Raises ``Conflict`` if gossip remembers a cluster of this server."""
+        """Raises ``Conflict`` if gossip remembers that this server has belonged to a cluster, which means that it has lost its log."""
         if cluster := self._remembered():
             raise Conflict(f"a server has lost the Raft log of cluster {cluster}, and starts no other: run rostra status on it")
 
     def promise(self, configuration: Configuration | None, expect: int, first_index: int = 1) -> tuple[Configuration | None, str]:
-        """Returns an earlier promise, and the reason for a refusal. An empty reason means that the promise is given, and durable. Without a
-        configuration it only returns the earlier promise, if there is one. Call it in a thread."""
+        """Promises ``configuration``. Returns any conflicting earlier promise, and the reason for a refusal.
+
+        An empty reason means that the promise is given, and durable. If ``configuration`` is None, only returns the earlier promise, if
+        there is one. This method blocks on the disk, so call it in a thread.
+        """
         with self._promising:
             return self._promise(configuration, expect, first_index)
 
@@ -122,7 +128,7 @@ class Promises:
         return None, ""
 
     def commit(self, configuration: Configuration, common_level: int = 0) -> None:
-        """Begins the log with the configuration, at the promised index, unless it has begun already."""
+        """Starts the log with the promised configuration at the promised index, unless that was already done."""
         cluster_id = self._consensus.core.cluster_id
         if cluster_id == configuration.cluster_id:
             return
@@ -142,7 +148,7 @@ class Promises:
 
 
 class Bootstrapper:
-    """Takes an empty server to its first cluster, and logs what it is waiting for."""
+    """Brings a server without a log into its first cluster, and logs what the bootstrap is waiting for."""
 
     def __init__(
         self,
@@ -170,7 +176,7 @@ class Bootstrapper:
 
     @property
     def waits_for(self) -> str:
-        """The last reason in the log."""
+        """The most recently logged reason why the bootstrap is waiting."""
         return self._waiting.text
 
     async def run(self) -> None:
@@ -185,8 +191,11 @@ class Bootstrapper:
             await asyncio.sleep(RETRY_S * self._rng.uniform(0.8, 1.2))
 
     async def start_alone(self, *, is_dev: bool = False) -> None:
-        """Starts a cluster of this server alone, unless gossip soon shows a server that has one. That is the case if this server has lost
-        its disk. A dev agent ignores other joining dev agents that have no leader, because the voter that they lost may never return."""
+        """Starts a single-server cluster, unless gossip soon shows a server that already has a cluster, as it does when this server has
+        lost its disk.
+
+        A dev agent ignores other joining dev agents that have no leader, because the voter that they lost may never return.
+        """
         clock = asyncio.get_running_loop().time
         until = clock() + LOOK_S
         while not self._consensus.core.cluster_id:
@@ -216,7 +225,7 @@ class Bootstrapper:
             await asyncio.sleep(RETRY_S)
 
     async def begin_alone(self) -> None:
-        """Starts a cluster of this server alone, at once. Raises ``StorageFull``."""
+        """Starts a single-server cluster immediately. Raises ``StorageFull``."""
         own = Member(self._consensus.core.id, Suffrage.VOTER, self._peers.identity.name, self._own_address)
         configuration = Configuration(str(uuid.uuid4()), (own,))
         if self._first_index > 1:
@@ -237,8 +246,8 @@ class Bootstrapper:
                     raise Conflict(f"server {server.name} starts the cluster, because it has a lower node ID")
 
     async def _check_dev_agents(self) -> None:
-        """Raises ``Conflict`` if a joining dev agent follows another kind of server. Otherwise such agents do not delay a bootstrap:
-        they abandon their cluster for the new one (``dev_merge``)."""
+        """Raises ``Conflict`` if a joining dev agent follows a leader that is not a joining dev agent itself. Otherwise such agents do not
+        delay a bootstrap, because they abandon their cluster for the new one (``dev_merge``)."""
         agents = [each for each in self._servers.others() if each.is_joining_dev]
         ignored = {"", *(each.name for each in agents)}
         with contextlib.suppress(Unavailable):
@@ -246,8 +255,12 @@ class Bootstrapper:
             _refuse_second_cluster({each: status for each, status in statuses.items() if status.leadership.leader not in ignored})
 
     async def _statuses(self, servers: Sequence[Server]) -> dict[Server, Status]:
-        """Raises ``Unavailable`` if a server does not respond and no other one has a cluster: the silent one may have one. A response of
-        another node counts only if it shows a cluster, because gossip still lists a re-created server as it was."""
+        """Returns the status of each server that responds.
+
+        Raises ``Unavailable`` if a server does not respond and no other one has a cluster, because the silent server may have one. A
+        response from a different node at the same address counts only if it shows a cluster: gossip still lists a re-created server under
+        its old ID.
+        """
         statuses: dict[Server, Status] = {}
         failures: list[str] = []
 
@@ -294,7 +307,7 @@ class Bootstrapper:
 
     async def _complete_promise(self, others: Sequence[Server]) -> bool:
         """Writes the promised configuration if another server has written it, which proves that all have promised it. The proposer may
-        have failed before it told a majority, and then no leader could do so."""
+        have failed before it notified a majority, and then no leader could be elected to notify the rest."""
         promised = self._promises.promised
         if promised is None or self._consensus.core.id not in promised.voters:
             return False
@@ -371,7 +384,7 @@ class Bootstrapper:
     async def _ask(
         self, address: str, node_id: str, configuration: Configuration | None, first_index: int = 1
     ) -> raft_pb2.PromiseBootstrapResponse:
-        """Asks a server for its promise. Without a configuration: asks for the configuration that it has promised."""
+        """Requests a server's promise for ``configuration``. If that is None, only queries what the server has already promised."""
         request = raft_pb2.PromiseBootstrapRequest(
             hello=self._peers.hello(),
             configuration=None if configuration is None else configuration_to_proto(configuration),
@@ -385,7 +398,7 @@ class Bootstrapper:
                 raise error_from_rpc(error) from None
 
     async def _commit(self, address: str, node_id: str, configuration: Configuration, common_level: int) -> None:
-        """Tells a server to write the configuration. If this fails, the server learns the cluster from the others."""
+        """Instructs a server to write the configuration. If this fails, the server learns the cluster from the others."""
         request = raft_pb2.CommitBootstrapRequest(
             hello=self._peers.hello(), configuration=configuration_to_proto(configuration), common_level=common_level
         )

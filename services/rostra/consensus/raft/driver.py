@@ -1,9 +1,13 @@
-"""The asyncio shell around the core, and the public API of one consensus server.
+"""Runs the pure Raft state machine (``Core``) on asyncio, and provides the public API of one consensus server.
 
-One task runs in turns. Input (messages, proposals, reads, completed writes) waits for the next turn. A turn passes all of it to the core,
-calls ``tick``, and performs the effects that the core returns. So all input of one turn shares one append for each peer, one write, one
-fsync and one read round. Nothing else runs between two awaits, so the core needs no lock. Only the store works in another thread; it
-reports back to the event loop with the number of the last completed write.
+A single task runs a loop, and each iteration is a *turn*. Input (messages, proposals, reads, completed writes) waits for the next turn. A
+turn passes all of it to the core, calls ``tick``, and performs the effects that the core returns. So all input of one turn shares one
+append for each peer, one write, one fsync and one read round.
+
+Nothing else runs between two awaits, so the core needs no lock. Only the store works in another thread; it reports the number of the last
+completed write to the event loop.
+
+The *hint* is the current read index, published in shared memory so that other processes on this host can skip a gRPC call.
 """
 
 from __future__ import annotations
@@ -53,7 +57,7 @@ __all__ = ["Consensus", "Leadership", "Limits", "NoTransport", "Transport"]
 log = logging.getLogger("rostra.consensus")
 
 HINT_S: Final = 1.0
-"""The longest validity of a published read index. The lease of a single voter never ends."""
+"""The longest time for which a published read index is valid. A limit is needed because the lease of a single voter never expires."""
 
 
 class Consensus:
@@ -115,7 +119,7 @@ class Consensus:
     # -- start and stop ----------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Serves until cancelled. Raises ``StorageFailed`` if the disk fails: the process must then end."""
+        """Serves until cancelled. Raises ``StorageFailed`` if the disk fails: the process must then exit."""
         assert self._tasks is None
         if self._store.blocks:
             self._thread = self._start_thread(asyncio.get_running_loop())
@@ -183,7 +187,7 @@ class Consensus:
     # -- turns -------------------------------------------------------------------------------------------------------
 
     def wake(self) -> None:
-        """Starts another turn, since there is something to do."""
+        """Schedules another turn, because there is new work."""
         self._woken = True
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
@@ -202,7 +206,8 @@ class Consensus:
             raise self._failure
 
     def _arm_timer(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Each message of the leader moves a follower's deadline. So a timer stays if it is not late, and covers half of the wait."""
+        """Sets the timer for the next deadline. Each message from the leader moves a follower's deadline, so to save work an existing timer
+        is kept if it is not late and covers at least half of the wait."""
         deadline = min(self.core.deadline, self.state_machines.deadline, self._gathers_until() if self._proposer.waiting else math.inf)
         if deadline == math.inf:
             return
@@ -304,7 +309,7 @@ class Consensus:
     # -- messages ----------------------------------------------------------------------------------------------------
 
     def deliver(self, batch: Iterable[Message]) -> None:
-        """Takes messages from other servers, in order. Drops those that are more than ``max_inbox``."""
+        """Queues messages from other servers for the next turn, in order. Drops those that exceed ``max_inbox``."""
         self._inbox.extend(batch)
         if len(self._inbox) > self._limits.max_inbox:
             del self._inbox[self._limits.max_inbox :]
@@ -321,12 +326,14 @@ class Consensus:
         forwarded_by: str = "",
         timeout_s: float = HOLD_S,
     ) -> list[Outcome]:
-        """Commits commands in order. Returns for each its place in the log, or a definite error, or ``UnknownOutcome``.
+        """Commits commands in order. Returns for each command its log position, a definite error, or ``UnknownOutcome``.
 
         Raises ``Busy``, ``NotLeader``, ``NoLeader``, ``NotReady`` or ``BadRequest`` (too large) if nothing was done. A follower forwards
-        the commands to the leader, once. ``only_in_term``: refuses the commands in any other term, for work that only the leader of that
-        term may do. ``level``: the level of the commands (docs/design/versions.md); ``Unsupported`` until every server understands
-        it.
+        the commands to the leader, but a command is forwarded only once.
+
+        With ``only_in_term``, the commands are refused in any other term; this is for work that only the leader of that term may do.
+        ``level`` is the format version of the commands (docs/design/versions.md); they fail with ``Unsupported`` until every server
+        understands it.
         """
         future = self.propose_if_leader(commands, only_in_term=only_in_term, level=level, forwarded_by=forwarded_by)
         if future is None:
@@ -350,7 +357,7 @@ class Consensus:
         return future
 
     def deliver_by(self, take: TakeEntries) -> None:
-        """Implements ``NearLog``."""
+        """Registers a callback through which the in-process catalog receives committed entries directly (implements ``NearLog``)."""
         if self.state_machines.near is not None:
             self.state_machines.near.take = take
 
@@ -372,18 +379,18 @@ class Consensus:
         if forwarded_by:
             raise NotLeader(leader.node_id)
         size = max(map(len, commands))
-        if size > SMALL_COMMAND_BYTES and level > self.core.known_level:  # a leader of version 0.2 would end the stream for all
+        if size > SMALL_COMMAND_BYTES and level > self.core.known_level:  # a leader of version 0.2 would close the stream for all callers
             raise Unsupported(f"a write of {size} bytes needs level {level}, and not every server is known to have version 0.3 or later")
         return await self._transport.forward(leader, commands, only_in_term, level, timeout_s)
 
     # -- reads -------------------------------------------------------------------------------------------------------
 
     def read_at_once(self, mode: ReadMode) -> int:
-        """The result of ``read_index`` if it is known without waiting; otherwise 0."""
+        """Returns the result of ``read_index`` if it is known without waiting, and 0 otherwise."""
         return 0 if self._stopped else self.core.read_at_once(mode, self._clock())
 
     def fresh_index(self, *, by_quorum: bool) -> int:
-        """Implements ``NearLog``."""
+        """Returns the read index for the in-process catalog if it is known without waiting, and 0 otherwise (implements ``NearLog``)."""
         return self.read_at_once(ReadMode.QUORUM if by_quorum else ReadMode.LEASE)
 
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
@@ -409,8 +416,8 @@ class Consensus:
         raise NoLeader()
 
     def join_read(self, mode: ReadMode) -> asyncio.Future[int]:
-        """One non-blocking attempt of ``read_index``. The result is the index, or 0 if the caller must try again. Other callers share the
-        future: do not cancel it, but call ``forget_read`` after ``read_attempt_s``."""
+        """Starts one non-blocking attempt of ``read_index``. The result is the index, or 0 if the caller must try again. Other callers
+        share the future: do not cancel it, but call ``forget_read`` after ``read_attempt_s``."""
         if self._stopped or self.core.has_diverged:
             raise NoLeader()
         if mode is ReadMode.LEASE and (index := self.core.read_at_once(mode, self._clock())):
@@ -422,7 +429,7 @@ class Consensus:
         return batch
 
     def forget_read(self, batch: asyncio.Future[int]) -> None:
-        """Ends an attempt whose response may be lost: all its callers get 0."""
+        """Abandons an attempt whose response may be lost. All its callers get 0."""
         self._reads.forget(self.core, batch)
 
     @property
@@ -475,7 +482,7 @@ class Consensus:
         return self._leadership.value
 
     def watch_leadership(self) -> AsyncIterator[Leadership]:
-        """The current leader, then each new one. A slow reader may miss changes in between, but never the last one."""
+        """Yields the current leader, then each new one. A slow reader may miss intermediate changes, but never the last one."""
         return self._leadership.changes()
 
     @property
@@ -494,7 +501,7 @@ class Consensus:
         return {peer: max(0.0, now - progress.contact_at) for peer, progress in self.core.progress.items()}
 
     def quorum_contact_s(self) -> float | None:
-        """On the leader of several voters: seconds since a quorum last answered. None on other servers."""
+        """On the leader of several voters: seconds since a quorum last responded. None on other servers."""
         if self.core.role is not Role.LEADER or len(self.core.configuration.voters) < 2:
             return None
         return max(0.0, self._clock() - self.core.quorum_contact_at())
@@ -513,13 +520,16 @@ class Consensus:
         return self.bootstrap_as(Configuration(str(uuid.uuid4()), tuple(sorted(members, key=lambda member: member.id))))
 
     def prepare_bootstrap(self, configuration: Configuration, first_index: int) -> None:
-        """Stores the snapshot after which the log will begin. Call it in a thread. Raises ``OSError``."""
+        """Stores the snapshot after which the log will start. Call it in a thread. Raises ``OSError``."""
         if first_index > 1:
             self._snapshots.create(empty_snapshot(configuration, first_index)).finish()
 
     def bootstrap_as(self, configuration: Configuration, common_level: int = 0, *, first_index: int = 1) -> str:
-        """Writes an agreed first configuration, as ``Core.bootstrap``. It must be the same on every server that it names, and so must
-        ``first_index``. One above 1 needs ``prepare_bootstrap`` first."""
+        """Writes an agreed first configuration (see ``Core.bootstrap``), and returns the cluster ID.
+
+        The configuration and ``first_index`` must be the same on every server in it. If ``first_index`` is above 1, call
+        ``prepare_bootstrap`` first.
+        """
         self.core.bootstrap(configuration, common_level, after=empty_snapshot(configuration, first_index) if first_index > 1 else None)
         self.wake()
         return configuration.cluster_id
@@ -530,7 +540,7 @@ class Consensus:
         while action is ChangeAction.REMOVE and self.core.is_removal_undecided(member.id, self._clock()) and self._clock() < until:
             await self._leadership.wait_for_change(self.core.timing.heartbeat_interval_s)
         if self.core.role is Role.LEADER and not self.core.term_confirmed:
-            await self.read_index(ReadMode.QUORUM, timeout_s=timeout_s)  # a new leader answers once an entry of its term is committed
+            await self.read_index(ReadMode.QUORUM, timeout_s=timeout_s)  # returns once the new leader has committed an entry of its term
         index = self.core.change_membership(action, member, self._clock(), only_at_index=only_at_index)
         self.publish_hint()  # a smaller quorum can commit entries
         future = self._proposer.follow(index, self._clock())
@@ -574,6 +584,6 @@ class Consensus:
         return stats
 
     def spawn(self, work: Coroutine[object, object, None], name: str) -> None:
-        """Runs ``work`` in a task that ends with ``run``."""
+        """Runs ``work`` in a task that is cancelled together with ``run``."""
         assert self._tasks is not None
         self._tasks.create_task(work, name=name)

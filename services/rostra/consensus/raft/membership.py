@@ -1,4 +1,7 @@
-"""Raft's members, their changes, and leadership transfers (implements ``Membership``)."""
+"""Implements ``Membership`` for Raft: lets operators list and change the members, and transfer leadership.
+
+A Raft member is a *store*: a node ID together with the ID of that node's log on disk.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ _ACTIONS: Final = {
 
 
 class RaftMembership:
-    """Answers from Raft's configuration. Passes on to the leader what only the leader can do."""
+    """Serves reads from the Raft configuration, and forwards to the leader the requests that only the leader can handle."""
 
     knows_progress = True
 
@@ -69,7 +72,7 @@ class RaftMembership:
         return consensus_pb2.ChangeMemberResponse(index=index)
 
     async def _store_at(self, member: Member) -> str:
-        """Asks a server that is to become a member for its store ID."""
+        """Returns the store ID of a server that is about to be added. Raises ``Conflict`` if that server cannot join this cluster."""
         status = await self._peers.ask_status(member.address)
         if status.id.node_id != member.id.node_id:
             raise Conflict(f"{member.address} is node {status.id.node_id}, not {member.id.node_id}")

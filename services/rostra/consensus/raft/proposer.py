@@ -1,4 +1,5 @@
-"""Takes proposals from callers: limits them, appends all proposals of a turn to the log at once, and answers each when it is decided."""
+"""Collects proposals for the Raft driver. It enforces their limits, appends all proposals of one driver iteration (a *turn*) to the log in
+one batch, and completes each caller's future when the outcome is known."""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ from rostra.consensus.service.proposals import Batch, Outcome, PendingProposals
 from rostra.errors import BadRequest, Busy, NotLeader, NotReady, RostraError
 
 GATHER_PART: Final = 0.5
-"""The leader waits for further proposals for at most this part of the duration of a sync."""
+"""The leader waits for further proposals for at most this fraction of the duration of an fsync."""
 GATHER_S: Final = 0.002
 """Upper limit of that wait."""
 
@@ -67,17 +68,17 @@ class Proposer:
         return future
 
     def follow(self, index: int, now: float) -> asyncio.Future[list[Outcome]]:
-        """Waits for the outcome of one entry that is already in the log."""
+        """Returns a future for the outcome of one entry that is already in the log."""
         future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
         self._pending.add(Batch(index, 1, self._core.term, 0, future, now))
         return future
 
     def gathers_until(self, sync_s: float) -> float:
-        """When the waiting proposals are to be appended to the log. Minus infinity means now.
+        """Returns the time at which to append the waiting proposals to the log. Minus infinity means now.
 
-        Callers that were just answered are likely to propose again at once, so the leader waits a moment for all of them. Then one sync
-        serves all. Otherwise the first caller would start a sync for itself, and the others would wait for its end. The wait is short
-        compared with a sync, and a single caller never waits.
+        Callers whose proposals have just completed are likely to propose again immediately, so the leader waits briefly for all of them,
+        and one fsync serves all. Otherwise the first caller would start an fsync alone, and the others would have to wait for it. The wait
+        is short compared with an fsync, and a single caller never waits.
         """
         if self._waiting_count >= self._answered_count:
             return -math.inf
@@ -106,13 +107,13 @@ class Proposer:
         for one in accepted:
             self._pending.add(Batch(first, len(one.commands), core.term, one.size, one.future, now))
             first += len(one.commands)
-            if one.forwarded_by:  # that server answers its client only when its own log shows the commit
+            if one.forwarded_by:  # that server responds to its client only when its own log shows the commit
                 core.hurry(one.forwarded_by, first - 1)
         RAFT.count("raft.apply", len(commands))
         RAFT.set("raft.leader.dispatchNumLogs", len(commands))
 
     def _is_understood(self, one: _Waiting, now: float) -> bool:
-        """Whether every server can apply the commands. If not, they are refused."""
+        """Whether every server understands the command level (format version) of the proposal. If not, the proposal fails."""
         if one.level <= self._core.configuration.level:
             return True
         try:
@@ -123,7 +124,7 @@ class Proposer:
         return True
 
     def settle(self, now: float) -> None:
-        """Answers the proposals that the current commit index decides."""
+        """Completes the proposals whose outcome follows from the current commit index."""
         core, before = self._core, self._pending.count
         is_leader = core.role is Role.LEADER
         if not is_leader or core.term != self._seen_term:
@@ -144,7 +145,7 @@ class Proposer:
             self._answered_at = now
 
     def give_up(self) -> None:
-        """The server stops: refuses or gives up all proposals."""
+        """Fails all proposals because the server is stopping. Those that are already in the log get ``UnknownOutcome``."""
         for waiting in self.waiting:
             _fail(waiting.future, NotReady("this server is stopping"))
         self.waiting.clear()

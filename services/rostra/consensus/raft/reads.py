@@ -1,4 +1,5 @@
-"""Readers that wait for a read index. All readers of one turn share one request to the core."""
+"""Batches the linearizable reads that wait for a Raft read index. All readers that arrive within one iteration (a *turn*) of the Raft
+driver share one request to the core."""
 
 from __future__ import annotations
 
@@ -13,17 +14,20 @@ from rostra.errors import Busy
 
 
 class ReadBatches:
-    """One open batch for each mode. Closed batches wait for the response of the core."""
+    """The read batches of one server. Each read mode has one open batch that readers can join. Closed batches wait for the core's
+    result."""
 
     def __init__(self, max_pending: int) -> None:
         self._max_pending = max_pending
         self._filling: dict[ReadMode, asyncio.Future[int]] = {}
         self._asked: dict[int, asyncio.Future[int]] = {}
         self._count = secrets.randbits(48)
-        """Number of the last question. Another one after each restart, so that no late reply to an old question answers a new one."""
+        """The ID of the last request. It starts at a random value, so that after a restart no late reply to an old request matches a new
+        one."""
 
     def join(self, mode: ReadMode) -> asyncio.Future[int]:
-        """The batch of the next turn. Its result is 0 if there is no response. Other callers share the future: do not cancel it."""
+        """Returns the future of the open batch. Its result is the read index, or 0 if there is no response. Other callers share the future:
+        do not cancel it."""
         future = self._filling.get(mode)
         if future is None:
             if len(self._asked) >= self._max_pending:
@@ -32,7 +36,7 @@ class ReadBatches:
         return future
 
     def ask(self, core: Core, clock: Callable[[], float]) -> None:
-        """Closes the batches, then reads the clock, then asks the core for its commit index. This order matters (docs/architecture.md,
+        """Closes the batches, then reads the clock, then requests a read index from the core. This order matters (docs/architecture.md,
         "A read")."""
         if not self._filling:
             return
@@ -53,7 +57,8 @@ class ReadBatches:
                 future.set_result(result.index)
 
     def forget(self, core: Core, future: asyncio.Future[int]) -> None:
-        """Ends a batch whose response may be lost. All readers of the batch get 0 and ask again; a later index is as good."""
+        """Abandons a batch whose response may be lost. Its readers get 0 and retry, which is safe because a later index is equally
+        valid."""
         for context, asked in list(self._asked.items()):
             if asked is future:
                 del self._asked[context]
@@ -62,7 +67,7 @@ class ReadBatches:
                     future.set_result(0)
 
     def give_up(self) -> None:
-        """The server stops: all readers get 0."""
+        """Gives all readers the result 0, because the server is stopping."""
         for future in [*self._filling.values(), *self._asked.values()]:
             if not future.done():
                 future.set_result(0)

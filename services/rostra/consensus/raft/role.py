@@ -1,4 +1,4 @@
-"""The consensus role: store, driver and ConsensusService as one object."""
+"""Assembles the consensus role for the Raft backend: the log store, the Raft driver, bootstrap, and the gRPC services."""
 
 from __future__ import annotations
 
@@ -50,18 +50,21 @@ log = logging.getLogger("rostra.consensus")
 CONTACT_S: Final = 0.5
 MAX_UINT32: Final = 2**32 - 1
 DUPLICATE_ID_LIMIT_S: Final = 10.0
-"""Another server may have this node's ID for this long: gossip may still show this node under its previous name."""
+"""How long gossip may show another server with this node's ID before that is an error. It may be this node under its previous name."""
 
 
 class ConsensusSettings(Struct, frozen=True):
-    """- ``directory``: holds the log and the snapshots. None keeps them in memory.
-    - ``expect``: the number of servers with which an empty store starts a cluster. 1: at once, with this server alone. 0: the server
-      takes part in the bootstrap of another one, or waits until a cluster adds it.
+    """The settings of the Raft backend.
+
+    - ``directory``: holds the log and the snapshots. None keeps them in memory.
+    - ``expect``: the number of servers that must be present before a server without a log starts a cluster. With 1, it starts one alone,
+      immediately. With 0, it takes part in another server's bootstrap, or waits until a cluster adds it.
     - ``was_admitted``: the server has been a member of a secure cluster, so it takes part in no bootstrap.
     - ``is_dev``: the server is a dev agent.
-    - ``looks_first``: with ``expect`` 1, the server first looks for a cluster among the servers that gossip finds.
-    - ``first_index``: where the log of a cluster begins that this server starts alone, or proposes.
-    - ``first_index_without_jumps``: its lower bound if a server of version 0.6 takes part, which prevents the jump of a restore.
+    - ``looks_first``: with ``expect`` 1, the server first searches gossip for an existing cluster.
+    - ``first_index``: the first log index of a cluster that this server starts or proposes.
+    - ``first_index_without_jumps``: the minimum for that index if a server of version 0.6 takes part. With such a server, a later restore
+      cannot raise the indexes.
     - ``primary_grace_s``: a leader without a state machine hands over leadership after this time.
     - ``check_command``: raises ``BadRequest`` for bytes from outside the process that the state machine could not apply. Once such bytes
       are committed, nothing can remove them from the log.
@@ -82,7 +85,7 @@ class ConsensusSettings(Struct, frozen=True):
     primary_grace_s: float = 2.0
     check_command: CheckCommand = accept_any
     remembered: Callable[[], str] = str
-    """Returns the cluster that gossip has pinned, if any."""
+    """Returns the ID of the cluster that gossip remembers for this server, or an empty string."""
 
 
 class ConsensusRole:
@@ -150,12 +153,12 @@ class ConsensusRole:
         self.raft_servicer = RaftServicer(self.consensus, identity, promises, settings.check_command)
 
     def build_fitness(self, gossip: GossipClient) -> Fitness:
-        """Returns the part that compares this server with the others. The caller must run it."""
+        """Returns the component that finds this server's faults by comparing it with the other servers. The caller must run it."""
         self.servicer.fitness = Fitness(self.consensus, self._peers, gossip)
         return self.servicer.fitness
 
     def build_dev_merge(self, restart: Callable[[Sequence[str]], None]) -> DevMerge:
-        """Returns the part that moves a dev agent to another cluster. The caller must run it."""
+        """Returns the component that moves a dev agent to another cluster. The caller must run it."""
         return DevMerge(self._servers, self._peers, restart)
 
     @property
@@ -192,10 +195,11 @@ class ConsensusRole:
             hide()
 
     async def stop(self) -> None:
-        """Does nothing: the store closes when ``run`` ends."""
+        """Does nothing: the store closes when ``run`` exits."""
 
     async def _watch_contact(self) -> None:
-        """Supplies Consul's metrics about replication and about the last contact with a quorum."""
+        """Periodically updates Consul's metrics for replication and for the last contact with a quorum, and republishes the read index in
+        shared memory (the hint)."""
         consensus, core = self.consensus, self.consensus.core
         RAFT.watch("raft.applied_index", lambda: float(consensus.state_machines.applied_index))
         RAFT.watch("raft.last_index", lambda: float(core.log.last_index))
@@ -213,7 +217,7 @@ class ConsensusRole:
 
     async def _watch_for_duplicate_id(self) -> None:
         """Raises ``Conflict`` if this server runs on a copy of another server's data directory. Only gossip shows this. The original is the
-        server whose address is in the Raft configuration; the other one must end."""
+        server whose address is in the Raft configuration; the other one must exit."""
         since = math.inf
         while True:
             await next_beat(CONTACT_S)
@@ -250,7 +254,7 @@ class ConsensusRole:
                 waiting.report(f"no cluster leader: {why_no_leader(core.configuration, core.id, self._servers.node_ids())}")
 
     def _election(self) -> Election | None:
-        """What ``rostra status`` needs to explain a missing leader."""
+        """Returns the election details with which ``rostra status`` explains a missing leader, or None if there is a leader."""
         if self.ready:
             return None
         core, others = self.consensus.core, self._servers.others()
@@ -274,6 +278,6 @@ def _open(directory: Path | None, node_id: str) -> tuple[Store, SnapshotStore]:
         store, snapshots = DiskStore(directory), FileSnapshots(directory / SNAPSHOTS)
     except StorageDamaged as error:
         raise refusal(directory, str(error)) from None
-    for place in (directory.parent / "raft" / FILE, directory / FILE):  # the first is where Consul has it
+    for place in (directory.parent / "raft" / FILE, directory / FILE):  # the first is Consul's location
         recover_from_file(place, store, snapshots, node_id)
     return store, snapshots

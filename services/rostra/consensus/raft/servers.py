@@ -1,4 +1,5 @@
-"""The servers that gossip shows. Consensus needs their addresses, and the servers that wait for a bootstrap."""
+"""Tracks the servers of this datacenter in gossip. Raft needs their addresses, and bootstrap needs to know which of them are waiting for a
+cluster."""
 
 from __future__ import annotations
 
@@ -36,13 +37,13 @@ class MemberWatch(Protocol):
 
 
 class AddressKeeper(Protocol):
-    """Stores the addresses: ``peers.AddressBook``."""
+    """The store for the servers' addresses. ``peers.AddressBook`` implements it."""
 
     def learn(self, node_id: str, addresses: Sequence[str]) -> None: ...
 
 
 class Servers:
-    """The alive servers of this datacenter. While gossip is not available: the servers that it showed last."""
+    """The alive servers of this datacenter. While gossip is unavailable, the last known list is kept."""
 
     def __init__(self, gossip: MemberWatch, identity: Identity, book: AddressKeeper, rng: random.Random) -> None:
         self._gossip = gossip

@@ -1,4 +1,7 @@
-"""RaftService: the messages, snapshots and bootstrap proposals of the other servers of the cluster."""
+"""Implements the gRPC RaftService, which receives Raft messages, snapshots and bootstrap proposals from the other servers.
+
+A Raft member is a *store*: a node ID together with the ID of that node's log on disk.
+"""
 
 from __future__ import annotations
 
@@ -33,14 +36,14 @@ log = logging.getLogger("rostra.consensus")
 
 
 class BootstrapPromises(Protocol):
-    """The promise of a server that belongs to no cluster yet: ``bootstrap.Promises``."""
+    """The bootstrap promise of a server that belongs to no cluster yet. ``bootstrap.Promises`` implements it."""
 
     first_index: int
-    """That of the promised configuration."""
+    """The first log index of the promised configuration."""
 
     def promise(self, configuration: Configuration | None, expect: int, first_index: int) -> tuple[Configuration | None, str]:
-        """Returns an earlier promise, and the reason for a refusal. An empty reason means that the promise is given. Without a
-        configuration it only returns the earlier promise."""
+        """Promises ``configuration``. Returns any conflicting earlier promise, and the reason for a refusal. An empty reason means that the
+        promise is given. If ``configuration`` is None, only returns the earlier promise."""
         ...
 
     def commit(self, configuration: Configuration, common_level: int) -> None:

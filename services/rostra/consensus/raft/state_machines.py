@@ -1,7 +1,8 @@
-"""The state machines that are attached to Raft's log: their snapshots, and the size of the log.
+"""Manages the state machines (catalogs) that are attached to the Raft log, their snapshots, and the size of the log.
 
-The driver calls ``do_duties`` in each turn. It asks the primary state machine for a snapshot when the log has grown long or large, and
-makes room when the disk is nearly full.
+At most one state machine is the *primary*, which takes the snapshots. The Raft driver calls ``do_duties`` in each iteration of its loop (a
+*turn*). That method requests a snapshot from the primary when the log has too many entries or bytes, and frees space when the disk is
+nearly full.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ log = logging.getLogger("rostra.consensus")
 
 RETRY_S: Final = 1.0
 RETRY_FACTOR: Final = 10
-"""The next attempt after a failed snapshot waits so many times as long as that one took, and at least ``RETRY_S``."""
+"""After a failed snapshot, the next attempt waits this many times the duration of the failed one, and at least ``RETRY_S``."""
 
 
 class Driver(Protocol):
@@ -43,7 +44,7 @@ class Driver(Protocol):
     """The number of the last write that was given to the store."""
 
     def wake(self) -> None:
-        """Starts another turn."""
+        """Schedules another turn."""
         ...
 
     def deliver(self, batch: Iterable[Message]) -> None:
@@ -73,22 +74,22 @@ class StateMachines(Attachments):
         self._snapshot_wanted_at: float | None = None
         self._is_saving = False
         self._paused_until: float | None = None
-        """Until then, no snapshot is asked for or removed."""
+        """Until this time, no snapshot is requested or removed."""
         self._room_made_after: SnapshotMeta | None = None
         self._discarded_before = store.latest_snapshot, False
-        """The snapshot before which the older ones were last removed, and whether room was short then."""
+        """The latest snapshot at the time when older ones were last removed, and whether disk space was low then."""
         self._snapshot_bytes = 0
         if self.core.snapshot is not None:
-            with contextlib.suppress(RostraError):  # reading it reports the damage
+            with contextlib.suppress(RostraError):  # reading it reports the corruption
                 self._snapshot_bytes, _ = snapshots.measure(self.core.snapshot)
 
     def close(self) -> None:
-        """Ends every attachment."""
+        """Detaches every state machine, and stops the snapshot thread."""
         super().close()
         self._snapshots.close()
 
     def detached(self, attachment: Attachment) -> None:
-        """An attachment has ended."""
+        """Removes an attachment that has been detached."""
         if self._primary is attachment:
             self._snapshot_wanted_at = None
         super().detached(attachment)
@@ -96,7 +97,7 @@ class StateMachines(Attachments):
     # -- progress ----------------------------------------------------------------------------------------------------
 
     def look(self, now: float) -> None:
-        """As ``Attachments.look``. A stalled server leaves the next election to the others."""
+        """Updates the stall detection, as in the base class. A stalled server delays its next election, so that another server wins."""
         super().look(now)
         if self.deadline <= self._clock():  # a sole voter has no timer for a primary that attached after its last turn
             self._driver.wake()
@@ -116,21 +117,21 @@ class StateMachines(Attachments):
             found[stalls.SNAPSHOT_FILE] = operation
         return {**found, **super()._awaited()}
 
-    # -- duties ------------------------------------------------------------------------------------------------------
+    # -- maintenance -------------------------------------------------------------------------------------------------
 
     @property
     def deadline(self) -> float:
-        """When ``do_duties`` has something to do next."""
+        """The next time at which ``do_duties`` has work to do."""
         if self._primary is None:
             return math.inf
         return self._next_check_at if self._paused_until is None else min(self._next_check_at, self._paused_until)
 
     def check_now(self) -> None:
-        """Has the next ``do_duties`` check everything, whenever the next check was due."""
+        """Makes the next ``do_duties`` check everything, even if no check is due."""
         self._next_check_at, self._room_made_after = 0.0, None
 
     def do_duties(self, now: float) -> None:
-        """Asks for a snapshot if the log has grown long or large, or if the primary advises one."""
+        """Requests a snapshot if the log has too many entries or bytes, or if the primary advises one. Also frees disk space."""
         core = self.core
         self._limit_log(now)
         if now >= self._next_check_at and self._primary is not None:
@@ -145,7 +146,7 @@ class StateMachines(Attachments):
 
     @property
     def is_snapshot_due(self) -> bool:
-        """Whether the size of the log calls for a snapshot that the primary was not asked for yet."""
+        """Whether the size of the log requires a snapshot that has not been requested yet."""
         return self._is_due(self._unsaved_bytes())
 
     def _is_due(self, unsaved: int) -> bool:
@@ -155,7 +156,7 @@ class StateMachines(Attachments):
         return core.cannot_write or unsaved >= retention.due_bytes(core.options, self._snapshot_bytes, short=self._is_short(unsaved))
 
     def _may_ask(self) -> bool:
-        """Whether the last snapshot is dealt with. Until the store names it, the one before it takes room."""
+        """Whether the last snapshot is completely finished. Until the log store records it, the previous one still occupies disk space."""
         return not self._is_saving and self._paused_until is None and self._store.latest_snapshot == self.core.snapshot
 
     def _unsaved_bytes(self) -> int:
@@ -198,8 +199,8 @@ class StateMachines(Attachments):
         return self._snapshots.read(meta)
 
     async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
-        """Stores a snapshot of the state after ``index``. The log before it may then be removed. After ``StorageFull``, all chunks are
-        read, and the state machine is asked again later."""
+        """Stores a snapshot of the state after ``index``. The log before it may then be removed. If the disk is full, drains the remaining
+        chunks and raises ``StorageFull``; another snapshot is requested later."""
         meta = self.core.describe_snapshot(index, uuid.uuid4().hex)
         began = self._clock()
         wanted_at, self._is_saving = self._snapshot_wanted_at, True
@@ -227,18 +228,19 @@ class StateMachines(Attachments):
         return await self._snapshots.begin(meta, size)
 
     async def pause_snapshot(self, writer: SnapshotWriter) -> None:
-        """Closes a snapshot that has come in part, so that it can be resumed."""
+        """Closes a snapshot that was only partly received, so that it can be resumed."""
         await self._snapshots.release(writer.pause)
 
     async def write_snapshot(self, writer: SnapshotWriter, chunk: bytes) -> None:
-        """Adds a chunk of the leader's snapshot. It will replace the state, so the primary is asked for none while chunks arrive."""
+        """Adds a chunk of the leader's snapshot. It will replace the state, so no snapshot is requested from the primary while chunks
+        arrive."""
         await self._snapshots.write(writer, chunk)
         self._paused_until = self._clock() + RETRY_S
 
     async def install_snapshot(
         self, writer: SnapshotWriter, meta: SnapshotMeta, term: int, leader: PeerId, *, size: int, checksum: int
     ) -> None:
-        """Completes the leader's snapshot. The log then begins after it, unless the log has got further already.
+        """Completes the leader's snapshot. The log then starts after it, unless the log is already ahead of it.
 
         Raises ``StorageDamaged`` if the data does not have that size and CRC-32.
         """
@@ -264,7 +266,7 @@ class StateMachines(Attachments):
         self._driver.wake()
 
     def _replace_snapshot(self, corrupt: SnapshotMeta) -> None:
-        """Asks for a new snapshot, because no peer can catch up from a corrupt or missing one. The core accepts only a later index."""
+        """Requests a new snapshot, because no peer can catch up from a corrupt or missing one. The core accepts only a later index."""
         if self._primary is not None and self._snapshot_wanted_at is None and self._may_ask():
             self._primary.want_snapshot(corrupt.index + 1)
             self._snapshot_wanted_at = self._clock()

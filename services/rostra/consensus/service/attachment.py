@@ -1,8 +1,10 @@
-"""The delivery of the log to one state machine: a snapshot if it needs one, then every committed entry, in order.
+"""Delivers the log to one state machine (a catalog): a snapshot if it needs one, then every committed entry, in order.
 
-There is no queue. An attachment is a position in the log. When the state machine asks for the next delivery, the entries after that
+There is no queue. An attachment is only a position in the log. When the state machine requests the next delivery, the entries after that
 position are read, as many as fit into the window of delivered but unapplied entries. So a slow state machine costs no memory, and a fast
 one reads large slices.
+
+Of the state machines on one server, at most one is the *primary*, which takes the snapshots.
 """
 
 from __future__ import annotations
@@ -30,11 +32,12 @@ SLICE_ENTRIES = 1024
 DEFAULT_WINDOW_BYTES = 4 * 1024 * 1024
 FEW_ENTRIES = 32
 FEW_BYTES = 8 * 1024
-"""Limits of a delivery by a call, because nothing else runs while it is applied."""
+"""Limits of a direct delivery, which is a function call to an in-process state machine. They are small because the call blocks the event
+loop."""
 
 
 class Restore(Struct, frozen=True):
-    """The state machine must drop its state and load this snapshot, or begin empty if there is none."""
+    """The state machine must drop its state and load this snapshot, or start empty if there is none."""
 
     meta: SnapshotMeta | None
 
@@ -69,12 +72,13 @@ class Host(Protocol):
         ...
 
     def detached(self, attachment: Attachment) -> None:
-        """An attachment has ended."""
+        """Called when an attachment has been detached."""
         ...
 
 
 class Attachment:
-    """One state machine. Only ``Attachments.attach`` creates attachments. The caller must ``detach`` it at the end."""
+    """The connection of one state machine to the log. Only ``Attachments.attach`` creates attachments, and the caller must ``detach`` it
+    when done."""
 
     def __init__(self, host: Host, *, applied_index: int, restore: bool, primary: bool, window_bytes: int) -> None:
         self._host = host
@@ -93,17 +97,17 @@ class Attachment:
         self._lacks_gossip = False
         self.unreached_servers: Sequence[str] = ()
         self.advised_snapshot_index = 0
-        """The state machine advises a snapshot, unless there is one up to this index."""
+        """The state machine recommends a snapshot, unless one already covers this index."""
         self._goal = 0
-        """The end of the log when the state machine last reached the goal before it."""
+        """The index that the state machine is catching up to. When it is reached, it moves to the current end of the log."""
         self.take: TakeEntries | None = None
-        """Delivers entries by a call, if the state machine is in this process."""
+        """The callback for direct deliveries, if the state machine is in this process."""
 
     def __aiter__(self) -> AsyncIterator[Delivery]:
         return self
 
     async def __anext__(self) -> Delivery:
-        """The next delivery. Waits while there is none, or while the window of unapplied entries is full."""
+        """Returns the next delivery. Waits while there is none, or while the window of unapplied entries is full."""
         while True:
             if self._detached:
                 raise StopAsyncIteration
@@ -147,7 +151,7 @@ class Attachment:
         return Restore(meta)
 
     def applied(self, index: int) -> None:
-        """The state machine has applied everything up to ``index``. This makes room in the window."""
+        """Records that the state machine has applied everything up to ``index``, which frees space in the window."""
         if index > self._sent_index or index < self.applied_index:
             return  # an old report from before a restore: it does not refer to the entries sent since then
         self.applied_index, self._is_loading = index, False
@@ -158,14 +162,14 @@ class Attachment:
             self._changed.set()
 
     def pulse(self, *, lacks_gossip: bool, advised_snapshot_index: int = 0, unreached_servers: Sequence[str] = ()) -> None:
-        """The state machine runs. From the first call on, its silence counts as a stall."""
+        """Records a heartbeat of the state machine. After the first one, missing heartbeats count as a stall."""
         self._pulses += 1
         self._lacks_gossip = lacks_gossip
         self.unreached_servers = unreached_servers
         self.advised_snapshot_index = min(advised_snapshot_index, self.applied_index)
 
     def awaited(self) -> dict[stalls.Part, object]:
-        """What the server waits for from this state machine, as ``stalls.Awaited``."""
+        """Returns the work that the server is waiting for from this state machine, as input for stall detection (``stalls.Awaited``)."""
         end, found = self._host.view.deliverable_index, dict[stalls.Part, object]()
         if self._pulses:
             found[stalls.SILENT_CATALOG] = self._pulses, self.applied_index
@@ -192,18 +196,18 @@ class Attachment:
         return await self._host.save_snapshot(index, chunks)
 
     def want_snapshot(self, minimum_index: int) -> None:
-        """Asks the state machine for a snapshot. Called by the driver."""
+        """Requests a snapshot from the state machine. Called by the driver."""
         self._snapshot_wanted = minimum_index
         self._changed.set()
 
     def wake(self) -> None:
-        """There may be new entries to deliver. Called by the driver."""
+        """Delivers new entries, if there are any. Called by the driver."""
         end = self._host.view.deliverable_index
         if end != self._sent_index and not self._is_taken(end):
             self._changed.set()
 
     def _is_taken(self, end: int) -> bool:
-        """Delivers the entries up to ``end`` by a call. Returns False if the stream must deliver them."""
+        """Delivers the entries up to ``end`` by a direct call. Returns False if the stream must deliver them."""
         if self.take is None or self._needs_restore or not 0 < end - self._sent_index <= FEW_ENTRIES:
             return False
         entries = self._host.view.log.slice(self._sent_index + 1, end + 1, max_bytes=FEW_BYTES)
@@ -214,7 +218,7 @@ class Attachment:
         return True
 
     def detach(self) -> None:
-        """Ends the iteration at once. After a primary is detached, another one may attach."""
+        """Stops the iteration immediately. After a primary is detached, another one may attach."""
         if not self._detached:
             self._detached = True
             self._changed.set()

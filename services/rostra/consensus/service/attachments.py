@@ -1,4 +1,7 @@
-"""The attached state machines of one server. An engine adds their snapshots (``Attachments.read_snapshot`` and ``save_snapshot``)."""
+"""The base class that tracks the state machines (catalogs) attached to one server's log, and whether they make progress.
+
+The Raft and etcd backends subclass it to store snapshots (``Attachments.read_snapshot`` and ``save_snapshot``).
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ class Attachments(ABC):
         """The attachment of the state machine in this process."""
 
     def close(self) -> None:
-        """Ends every attachment."""
+        """Detaches every state machine, and refuses new ones."""
         self._closed = True
         for attachment in list(self._attachments):
             attachment.detach()
@@ -46,11 +49,11 @@ class Attachments(ABC):
         window_bytes: int = DEFAULT_WINDOW_BYTES,
         near: bool = False,
     ) -> Attachment:
-        """Connects a state machine of that cluster that has applied the log up to ``applied_index``, an entry of ``applied_term``.
-        ``near``: it is in this process.
+        """Attaches a state machine of that cluster that has applied the log up to ``applied_index``, an entry of ``applied_term``. ``near``
+        says whether it runs in this process.
 
-        If this log has that entry, delivery continues after it. Otherwise the state machine first gets a snapshot, or begins empty.
-        Raises ``Conflict`` if it belongs to another cluster, or if it wants to be primary and there is a primary already.
+        If this log has that entry, delivery continues after it. Otherwise the state machine first gets a snapshot, or starts empty. Raises
+        ``Conflict`` if it belongs to another cluster, or if it wants to be primary and there is a primary already.
         """
         view = self.view
         if self._closed:
@@ -73,7 +76,7 @@ class Attachments(ABC):
         return attachment
 
     def detached(self, attachment: Attachment) -> None:
-        """An attachment has ended."""
+        """Removes an attachment that has been detached."""
         self._attachments.discard(attachment)
         if self.near is attachment:
             self.near = None
@@ -81,12 +84,12 @@ class Attachments(ABC):
             self._primary = None
 
     def wake(self) -> None:
-        """Tells the attachments that there may be new entries to deliver."""
+        """Notifies the attachments that there may be new entries to deliver."""
         for attachment in self._attachments:
             attachment.wake()
 
     def look(self, now: float) -> None:
-        """Updates ``stalls``."""
+        """Updates ``stalls`` from the work that this server is currently waiting for, and from its connectivity faults."""
         awaited = dict(self._awaited())
         for faults in self.link_faults.values():
             awaited.update(faults)

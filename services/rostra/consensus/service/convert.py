@@ -46,7 +46,7 @@ def configuration_to_proto(configuration: Configuration) -> raft_pb2.Configurati
 
 
 def committed(entries: Iterable[Entry]) -> list[CommittedEntry]:
-    """Entries for a state machine in this process."""
+    """Converts entries for delivery to an in-process state machine."""
     return [
         CommittedEntry(entry.index, entry.term, entry.time_ns, entry.data) if entry.kind == EntryKind.COMMAND else _without_command(entry)
         for entry in entries
@@ -60,7 +60,7 @@ def _without_command(entry: Entry) -> CommittedEntry:
 
 
 def entries_to_proto(entries: Iterable[Entry]) -> list[raft_pb2.LogEntry]:
-    """Entries for a state machine. Configurations have no data, since a state machine does not need them."""
+    """Converts entries for a state machine. Configuration entries are sent without data, since a state machine does not need them."""
     return [
         raft_pb2.LogEntry(
             index=entry.index,
@@ -81,7 +81,7 @@ _KINDS: Mapping[int, raft_pb2.EntryKind.ValueType] = {
 
 
 def snapshot_header(meta: SnapshotMeta | None, cluster_id: str) -> raft_pb2.SnapshotHeader:
-    """The header of a snapshot. For None, the header of a snapshot that covers nothing: the state machine then begins empty."""
+    """Returns the header of a snapshot. For None, returns the header of an empty snapshot, which makes the state machine start empty."""
     if meta is None:
         return raft_pb2.SnapshotHeader(format_version=SNAPSHOT_FORMAT, cluster_id=cluster_id)
     return raft_pb2.SnapshotHeader(
@@ -134,7 +134,7 @@ def snapshot_meta_from_proto(header: raft_pb2.SnapshotHeader) -> SnapshotMeta:
 
 
 def progress_to_proto(stalls: Stalls) -> consensus_pb2.ServerProgress:
-    """What a stalled leader needs to know of this server."""
+    """Describes this server's progress, so that a stalled leader can decide whether it would be a good successor."""
     part = stalls.hindrance
     return consensus_pb2.ServerProgress(
         hindrance="" if part is None else part.text,

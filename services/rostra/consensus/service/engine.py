@@ -1,4 +1,5 @@
-"""The interface of an engine: what ``ConsensusServicer`` needs of a replicated log. ``raft`` and ``etcd`` implement it."""
+"""The interface of an *engine*, the replicated log behind ``ConsensusServicer``. The Raft backend (``raft``) and the etcd backend
+(``etcd``) implement it."""
 
 from __future__ import annotations
 
@@ -29,7 +30,7 @@ class Engine(Protocol):
 
     @property
     def command_level(self) -> int:
-        """The newest level of commands that this server understands (docs/design/versions.md)."""
+        """The newest command level (format version) that this server understands (docs/design/versions.md)."""
         ...
 
     @property
@@ -52,26 +53,27 @@ class Engine(Protocol):
         forwarded_by: str = "",
         timeout_s: float = HOLD_S,
     ) -> list[Outcome]:
-        """Commits commands in order. Returns for each its place in the log, or a definite error, or ``UnknownOutcome``.
+        """Commits commands in order. Returns for each command its log position, a definite error, or ``UnknownOutcome``.
 
-        Raises ``Busy``, ``NotLeader``, ``NoLeader``, ``NotReady`` or ``BadRequest`` (too large) if nothing was done. ``only_in_term``:
-        refuses the commands in any other term, for work that only the leader of that term may do. ``level``: the level of the commands;
-        ``Unsupported`` until every server understands it. ``forwarded_by``: the node ID of another server that has sent them here as the
-        leader; they must not be forwarded again.
+        Raises ``Busy``, ``NotLeader``, ``NoLeader``, ``NotReady`` or ``BadRequest`` (too large) if nothing was done.
+
+        - ``only_in_term``: refuses the commands in any other term. It is for work that only the leader of that term may do.
+        - ``level``: the command level. The commands fail with ``Unsupported`` until every server understands it.
+        - ``forwarded_by``: the node ID of a server that forwarded the commands to this one as its leader. They must not be forwarded again.
         """
         ...
 
     def propose_if_leader(
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
     ) -> asyncio.Future[list[Outcome]] | None:
-        """Non-blocking ``propose``. Returns None if this server would have to ask another one: the caller then awaits ``propose``. The
+        """Non-blocking ``propose``. Returns None if this server would have to contact another one; the caller then awaits ``propose``. The
         caller enforces the timeout, and cancels the future after it."""
         ...
 
     # -- reads -------------------------------------------------------------------------------------------------------
 
     def read_at_once(self, mode: ReadMode) -> int:
-        """The result of ``read_index`` if it is known without waiting; otherwise 0."""
+        """Returns the result of ``read_index`` if it is known without waiting, and 0 otherwise."""
         ...
 
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
@@ -80,12 +82,12 @@ class Engine(Protocol):
         ...
 
     def join_read(self, mode: ReadMode) -> asyncio.Future[int]:
-        """One non-blocking attempt of ``read_index``. The result is the index, or 0 if the caller must try again. Other callers share the
-        future: do not cancel it, but call ``forget_read`` after ``read_attempt_s``."""
+        """Starts one non-blocking attempt of ``read_index``. The result is the index, or 0 if the caller must try again. Other callers
+        share the future: do not cancel it, but call ``forget_read`` after ``read_attempt_s``."""
         ...
 
     def forget_read(self, batch: asyncio.Future[int]) -> None:
-        """Ends an attempt whose response may be lost: all its callers get 0."""
+        """Abandons an attempt whose response may be lost. All its callers get 0."""
         ...
 
     @property
@@ -101,7 +103,7 @@ class Engine(Protocol):
         ...
 
     def watch_leadership(self) -> AsyncIterator[Leadership]:
-        """The current leader, then each new one. A slow reader may miss changes in between, but never the last one."""
+        """Yields the current leader, then each new one. A slow reader may miss intermediate changes, but never the last one."""
         ...
 
     @property
@@ -111,18 +113,20 @@ class Engine(Protocol):
 
     @property
     def needed_index(self) -> int:
-        """A state that has applied this index is as fresh as ``last_contact_s`` says. This server may not have the entry yet."""
+        """The index that a state machine must have applied to be as fresh as ``last_contact_s`` says. This server may not have that entry
+        yet."""
         ...
 
 
 class Membership(Protocol):
-    """The operators' part of ``ConsensusService``. The requests stay messages, since a server may pass them on to the leader."""
+    """The membership operations of ``ConsensusService``. They use protobuf messages, because a server may forward them to the leader."""
 
     knows_progress: bool
-    """Whether ``get_configuration`` returns without asking other servers."""
+    """Whether ``get_configuration`` returns without querying other servers."""
 
     async def get_configuration(self, request: consensus_pb2.GetConfigurationRequest) -> consensus_pb2.GetConfigurationResponse:
-        """The members, with what the leader knows of each. ``from_leader``: raises ``NoLeader`` if there is none."""
+        """Returns the members, with the leader's view of their progress. If the request sets ``from_leader`` and there is no leader, raises
+        ``NoLeader``."""
         ...
 
     async def change_member(self, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:

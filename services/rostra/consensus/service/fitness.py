@@ -1,6 +1,7 @@
-"""Finds the faults that a server can detect only by comparing itself with the others (docs/design/fitness.md).
+"""Finds the connectivity faults that a server can detect only by comparing itself with the other servers (docs/design/fitness.md).
 
-Each server polls the status of the other servers. ``link_faults`` is pure, and its results join the list in ``stalls``.
+Each server polls the others for the state of their *links*: whom their gossip and their catalog can reach. The pure function
+``link_faults`` compares the results. The faults feed the stall detection in ``stalls``, which decides whether a server is fit to lead.
 """
 
 from __future__ import annotations
@@ -24,11 +25,12 @@ from rostra.v1.consensus_pb2 import ServerLinks
 POLL_S: Final = 2.0
 """Interval of the polls while no server reports a fault."""
 DEAF_PROBES: Final = 2
-"""Gossip is isolated after this many consecutive probes without any response. It makes them before it declares the first member failed."""
+"""A node's gossip counts as isolated after this many consecutive probes without any response. That happens before it declares the first
+member failed."""
 RECONNECT_S: Final = 30.0
 """The time that members get to reconnect after the gossip of all servers was isolated. It is Serf's reconnect interval."""
 MAX_LOOKUPS: Final = 8
-"""For more names, one member list is cheaper than a request for each."""
+"""The most names that are looked up one by one. For more, fetching the whole member list is cheaper."""
 
 
 class OtherServers(Protocol):
@@ -49,7 +51,7 @@ def is_partitioned(node_id: str, links: Mapping[str, ServerLinks]) -> bool:
 
 
 def link_faults(node_id: str, links: Mapping[str, ServerLinks]) -> list[stalls.Part]:
-    """Returns the faults of one server. A link to a server that does not respond at all is no fault of this one."""
+    """Returns the faults of one server. A link to a server that does not respond at all does not count as a fault of this server."""
 
     def is_closed_to_catalogs(target: str) -> bool:
         others = [each for other, each in links.items() if other != target]
@@ -89,7 +91,7 @@ class Fitness(part.Part):
         return links
 
     def unfit(self) -> dict[str, str]:
-        """Returns the reason of each unfit server, by node ID."""
+        """Returns, by node ID, the reason why each unfit server is unfit to lead."""
         reasons = {peer.node_id: status.progress.unfit for peer, status in self._statuses.items() if status.progress.unfit}
         if (stalled := self._engine.state_machines.stalls.stalled) is not None:
             reasons[self._engine.view.id.node_id] = stalled.text
@@ -112,7 +114,7 @@ class Fitness(part.Part):
             await next_beat(stalls.LOOK_S if faults or self.unfit() else POLL_S)
 
     async def disputed(self, names: Collection[str]) -> set[str]:
-        """Returns the members among ``names`` that may be alive, although this server's gossip has lost them."""
+        """Returns the members among ``names`` that may be alive, although this server's gossip considers them failed."""
         if not (others := self._others()):
             return set()
         if asyncio.get_running_loop().time() - self._all_isolated_at < RECONNECT_S:

@@ -1,4 +1,4 @@
-"""The limits of the driver, and what happens at each of them."""
+"""The limits of a consensus server, and what happens when each is exceeded."""
 
 from __future__ import annotations
 
@@ -8,12 +8,16 @@ from rostra.common.model.keys import MAX_COMMAND_BYTES
 
 
 class Limits(Struct, frozen=True):
-    """- ``max_command_bytes``: a larger command is refused with ``BadRequest``. It would not fit into a message between servers.
-    - ``max_pending_proposals``, ``max_pending_bytes`` (both of undecided proposals), ``max_pending_reads``: further ones get ``Busy``.
-    - ``max_inbox``: further messages are dropped. The protocol tolerates this.
-    - ``snapshot_threshold`` (Consul's ``raft_snapshot_threshold``): after this many entries since the last snapshot, the primary is asked
-      for a new one. Checked every ``snapshot_interval_s``. Large entries call for one sooner (``retention``).
-    - ``primary_grace_s``: a leader without a primary state machine hands over leadership after this time. Infinity: none is expected.
+    """The limits for commands, queues and snapshots.
+
+    - ``max_command_bytes``: a larger command is refused with ``BadRequest``. It would not fit into a message between servers.
+    - ``max_pending_proposals`` and ``max_pending_bytes``: further proposals get ``Busy`` while so many are undecided.
+    - ``max_pending_reads``: further reads get ``Busy``.
+    - ``max_inbox``: further Raft messages are dropped. The protocol tolerates this.
+    - ``snapshot_threshold`` (Consul's ``raft_snapshot_threshold``): a snapshot is requested after this many entries since the last one.
+      This is checked every ``snapshot_interval_s``. Large entries trigger a snapshot sooner (see ``retention``).
+    - ``primary_grace_s``: a leader hands over leadership after this time without a primary state machine, which is the catalog that takes
+      the snapshots and does the leader's work. Infinity means that none is expected.
     """
 
     max_command_bytes: int = MAX_COMMAND_BYTES

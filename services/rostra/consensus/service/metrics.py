@@ -108,7 +108,7 @@ class Elections:
         self._stood_at: float | None = None
 
     def record(self, event: events.Event, now: float) -> None:
-        """Takes an event of the core that happened at ``now``."""
+        """Records an event of the core that happened at ``now``."""
         match event:
             case events.BecameCandidate(pre_vote=False):
                 self._stood_at = now

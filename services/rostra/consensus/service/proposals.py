@@ -1,4 +1,4 @@
-"""Proposals whose outcome is not known yet.
+"""Tracks the proposals that a Raft leader has appended to its log, until their outcome is known.
 
 A leader knows the index and the term at which it appended a proposal. If an entry of that term is committed at that index, the proposal is
 committed. If an entry of another term is committed there, the proposal never will be. The outcome is unknown only if neither becomes known
@@ -30,7 +30,7 @@ Outcome = Committed | RostraError
 
 
 class Batch(Struct):
-    """Consecutive entries of one caller and one term. ``appended_at``: when they were appended to the log."""
+    """Consecutive entries of one caller and one term. ``appended_at`` is when they were appended, and ``known`` has the outcomes so far."""
 
     first: int
     count: int
@@ -55,24 +55,25 @@ class PendingProposals:
         self.size = 0
 
     def add(self, batch: Batch) -> None:
-        """This server, as leader, has appended a batch to its log."""
+        """Tracks a batch that this server has appended as the leader."""
         self._current.append(batch)
         self.count += batch.count
         self.size += batch.size
 
     def committed_while_leading(self, commit_index: int) -> None:
-        """The commit index moved while this server was leader: every entry up to it is still where it was appended."""
+        """Completes the batches up to ``commit_index``. This server is still the leader, so none of its entries can have been replaced."""
         while self._current and self._current[0].last <= commit_index:
             batch = self._current.popleft()
             self._decide(batch, [Committed(index, batch.term) for index in range(batch.first, batch.last + 1)])
 
     def leadership_lost(self) -> None:
-        """Leadership was lost: from now on each entry must be compared with the log."""
+        """Records that leadership was lost. From now on, the term of each pending entry must be compared with the log."""
         self._former.extend(self._current)
         self._current.clear()
 
     def committed(self, commit_index: int, term_of: Callable[[int], int | None]) -> None:
-        """The commit index moved: decides entries from former terms. ``term_of`` returns None where the log is compacted."""
+        """Decides the entries of former terms up to ``commit_index``. ``term_of`` returns the term at an index, or None where the log is
+        compacted."""
         for batch in list(self._former):
             while len(batch.known) < batch.count and (index := batch.first + len(batch.known)) <= commit_index:
                 batch.known.append(_outcome(index, batch.term, term_of(index)))
@@ -81,7 +82,7 @@ class PendingProposals:
                 self._decide(batch, batch.known)
 
     def give_up(self) -> None:
-        """The server stops: undecided entries get ``UnknownOutcome``."""
+        """Completes all undecided entries with ``UnknownOutcome``, because the server is stopping."""
         for batch in [*self._former, *self._current]:
             unknown = [UnknownOutcome("this server stopped") for _ in range(batch.count - len(batch.known))]
             self._decide(batch, [*batch.known, *unknown])

@@ -1,7 +1,7 @@
-"""The read rounds of one ReadIndex stream. Each is answered as soon as its index is known.
+"""Serves the requests (*rounds*) of one ReadIndex stream. Each gets its response as soon as its read index is known.
 
-The first attempt only adds a callback to the engine's batch. Without a task and a timer of its own, a round takes half as many turns of the
-event loop. If the first attempt fails (no leader yet, or a lost answer), a task tries again until the round times out.
+The first attempt only adds a callback to the engine's read batch. Without its own task and timer, a round takes half as many iterations of
+the event loop. If the first attempt fails, because there is no leader yet or a response was lost, a task retries until the round times out.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from rostra.v1 import common_pb2, consensus_pb2
 
 
 class ReadRounds:
-    """Answers read rounds. The caller must call ``responses.begin()`` before each ``start``."""
+    """Serves read rounds. The caller must reserve a slot in ``responses`` before each ``start``."""
 
     def __init__(self, engine: Engine, responses: Responses[consensus_pb2.ReadIndexResponse]) -> None:
         self._engine = engine
@@ -28,7 +28,7 @@ class ReadRounds:
         self._closed = False
 
     def start(self, request: consensus_pb2.ReadRound) -> None:
-        """Starts a round, which is answered when its index is known or it times out."""
+        """Starts a round, whose response is sent when its index is known or it times out."""
         now, timeout_s = asyncio.get_running_loop().time(), request.timeout_ms / 1000 or HOLD_S
         try:
             batch = self._engine.join_read(mode_of(request))
@@ -39,7 +39,7 @@ class ReadRounds:
         self._deadlines.add(batch, now + min(timeout_s, self._engine.read_attempt_s))
 
     def close(self) -> None:
-        """The stream has ended."""
+        """Drops all pending rounds, because the stream has closed."""
         self._closed = True
         self._deadlines.clear()
 
@@ -62,7 +62,7 @@ class ReadRounds:
 
 
 def mode_of(request: consensus_pb2.ReadRound | consensus_pb2.GetReadIndexRequest) -> ReadMode:
-    """How the leader must confirm that it still leads."""
+    """Returns how the leader must confirm its leadership for this request: by quorum, or by its lease."""
     return ReadMode.QUORUM if request.consistency == common_pb2.CONSISTENCY_CONSISTENT else ReadMode.LEASE
 
 

@@ -1,4 +1,5 @@
-"""Texts for operators: the log messages for the core's events, and the ``raft`` values of ``rostra info`` under Consul's names."""
+"""Formats Raft's state for operators: the log messages for the Raft core's events, and the ``raft`` values of ``rostra info`` under
+Consul's names."""
 
 from __future__ import annotations
 
@@ -58,7 +59,7 @@ def _plain(value: object, configuration: Configuration) -> object:
 
 
 def name_of(peer: PeerId | None, configuration: Configuration) -> str:
-    """The node name of a member, or its node ID if the configuration does not have the name. Empty for None."""
+    """Returns the node name of a member, or its node ID if the configuration has no name for it. Returns an empty string for None."""
     if peer is None:
         return ""
     member = configuration.by_id.get(peer)

@@ -1,4 +1,4 @@
-"""The responses of one bidirectional stream, sent in the order in which the work is completed, not in the order of the requests."""
+"""Handles the requests of one bidirectional stream concurrently, and sends the responses in the order in which the work completes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ T = TypeVar("T")
 
 
 class Responses(Generic[T]):
-    """Handles at most ``limit`` requests at a time. Each ``begin`` needs one answer: from ``end``, or from a job given to ``start``."""
+    """The responses of one stream, with at most ``limit`` requests in progress.
+
+    Each call of ``begin`` must be matched by one response, either from ``end`` or from a job that is passed to ``start``.
+    """
 
     def __init__(self, limit: int) -> None:
         self._slots = asyncio.Semaphore(limit)
@@ -21,21 +24,22 @@ class Responses(Generic[T]):
         self._tasks = StreamTasks()
 
     async def begin(self) -> None:
-        """Begins a request. Waits while ``limit`` requests are in progress."""
+        """Reserves a slot for a request. Waits while ``limit`` requests are in progress."""
         await self._slots.acquire()
 
     def start(self, job: Coroutine[Any, Any, T]) -> None:
-        """Runs ``job``, whose result answers a request that was begun."""
+        """Runs ``job`` in a task. Its result is the response to a request that has a slot."""
         self._tasks.start(self._run(job), "consensus: stream request")
 
     def end(self, response: T, requests: int = 1) -> None:
-        """Answers a request that was begun, or several."""
+        """Queues one response that completes ``requests`` requests, and frees their slots."""
         self._done.put_nowait(response)
         for _ in range(requests):
             self._slots.release()
 
     async def of(self, take: Coroutine[Any, Any, None]) -> AsyncGenerator[T, None]:
-        """Yields the responses. ``take`` reads the requests. Ends when ``take`` has ended and every request is answered."""
+        """Runs ``take``, which reads the requests, and yields the responses. Stops when it has returned and every request has its
+        response."""
         async with self._tasks:
             self._tasks.start(self._take(take), "consensus: stream requests")
             while (response := await self._done.get()) is not None:
@@ -50,7 +54,7 @@ class Responses(Generic[T]):
     async def _take(self, take: Coroutine[Any, Any, None]) -> None:
         try:
             await take
-            for _ in range(self._limit):  # every request is answered when every slot is free again
+            for _ in range(self._limit):  # every request has its response when every slot is free again
                 await self._slots.acquire()
         finally:
             self._done.put_nowait(None)

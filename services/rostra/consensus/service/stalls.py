@@ -1,8 +1,9 @@
-"""Defines when a server is unfit to lead, for leadership transfer, autopilot and ``rostra status`` (docs/design/fitness.md).
+"""Detects when a server is stalled and therefore unfit to lead. Leadership transfer, autopilot and ``rostra status`` use the result
+(docs/design/fitness.md).
 
-A server is unfit while one of the parts listed here is stalled. Pure: the caller passes the time.
-
-The caller lists the work that is awaited now, each with a mark that changes when the work advances. A part waits while its mark stays.
+The constants here list the kinds of stall, such as a log write that does not complete. The caller periodically passes the work that is
+pending, each kind with a *progress marker* that changes whenever that work advances. A kind is stalled once its marker has been unchanged
+for long enough. The module is pure: the caller passes the time.
 """
 
 from __future__ import annotations
@@ -15,19 +16,21 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 LOOK_S: Final = 0.5
-"""Interval of the looks."""
+"""Interval at which the caller must update ``Stalls``."""
 STALL_S: Final = 4.0
-"""A part that has not advanced for this long is stalled."""
+"""Work that has not advanced for this long is stalled."""
 TROUBLE_S: Final = 10.0
-"""Longer than the hold time: requests have failed by then."""
+"""A stall that lasts this long is reported as a persistent problem (a trouble). It exceeds the time for which requests wait for a leader,
+so they have failed by then."""
 
 
 class Part(Struct, frozen=True):
-    """Something that a server can wait for.
+    """One way in which a server can be stalled.
 
-    - ``text``: what is wrong while it lasts. Clients see it, so it names no path.
-    - ``stall_s``: a leader hands over after this time. ``trouble_s``: the server reports the trouble ``not_applying`` after this time.
-    - ``is_certain``: it is a fault from its first moment, and not work that takes some time.
+    - ``text``: describes the problem. Clients see it, so it contains no path.
+    - ``stall_s``: the time without progress after which the server is stalled, and a leader hands over.
+    - ``trouble_s``: the time after which the server reports the trouble ``not_applying``.
+    - ``is_certain``: it is a fault from the first moment, rather than work that normally takes some time.
     - ``stops_writes``: the server can store neither entries nor votes.
     - ``hinders_leader``: a leader with this fault hands over.
     """
@@ -44,7 +47,7 @@ FULL_DISK: Final = Part("the disk of the server is full", stall_s=0.0, is_certai
 LOG_WRITE: Final = Part("the disk of the server does not complete a write to the log", stops_writes=True)
 SNAPSHOT_FILE: Final = Part("the disk of the server does not complete the work on a snapshot")
 NO_CATALOG: Final = Part("no catalog is attached to the log of the server", trouble_s=30.0, is_certain=True)
-"""A process may need some time to start. ``Limits.primary_grace_s`` is its ``stall_s``."""
+"""A catalog process may need some time to start. The ``stall_s`` of this kind is replaced by ``Limits.primary_grace_s``."""
 SILENT_CATALOG: Final = Part("the catalog process of the server does not answer")
 UNAPPLIED: Final = Part("the catalog of the server applies no entries")
 LOADING: Final = Part("the catalog of the server is loading a snapshot", trouble_s=math.inf, is_certain=True)
@@ -56,21 +59,22 @@ CLOSED_TO_CATALOGS: Final = Part("no other server's catalog can reach the consen
 PARTITIONED_CATALOG: Final = Part(
     "the catalog of the server cannot reach the consensus of another server", trouble_s=math.inf, is_certain=True, hinders_leader=False
 )
-"""Only a follower needs this link, so a transfer would start the failures."""
+"""Only a follower needs this link, so making the leader a follower would only cause failures."""
 ANNOUNCED_PORT: Final = Part("a read through its announced port fails", stall_s=15.0, trouble_s=math.inf)
-"""The trouble ``unreachable`` begins at the same time."""
+"""The trouble ``unreachable`` is reported after the same time."""
 BACKLOG: Final = Part("the catalog of the server is behind the log", stall_s=math.inf, trouble_s=math.inf)
-"""It advances, so it is no stall. It only makes the server a worse successor."""
+"""The catalog is advancing, so this is not a stall. It only makes the server a worse successor to the leader."""
 
 Awaited: TypeAlias = Mapping[Part, object]
-"""The mark of each part that has work to do. A cause comes before its consequences."""
+"""The progress marker of each kind of pending work. Causes are listed before their consequences."""
 
 
 class Stalls:
-    """The waits of one server, as of the last ``look``.
+    """How long each kind of work on one server has been without progress, as of the last ``look``.
 
-    ``stalled`` is the first part that has waited for its ``stall_s``. ``hindrance`` is that, or else a part that is certain to be at fault:
-    a server with one is not fit to lead."""
+    ``stalled`` is the first kind that has waited for its ``stall_s``. ``hindrance`` is that kind, or else one that is a fault from the
+    first moment. A server with a fault is not fit to lead.
+    """
 
     def __init__(self) -> None:
         self.stalled: Part | None = None
@@ -80,8 +84,11 @@ class Stalls:
         self._looked_at = math.inf
 
     def look(self, awaited: Awaited, now: float) -> None:
-        """Must be called every ``LOOK_S``. The time in which this process itself did not run hardly counts, because the reports of that
-        time are not read yet."""
+        """Updates the waiting times. Must be called every ``LOOK_S``.
+
+        If this process was paused, at most two intervals of that time count, because the progress reports from that time have not been read
+        yet.
+        """
         passed_s, self._looked_at = min(max(0.0, now - self._looked_at), 2 * LOOK_S), now
         before, self._waits = self._waits, {}
         for part, mark in awaited.items():
@@ -94,17 +101,18 @@ class Stalls:
 
     @property
     def stalled_s(self) -> float:
-        """How long the stalled part has waited; 0 if there is none."""
+        """How long the stalled work has waited; 0 if there is none."""
         return 0.0 if self.stalled is None else self._waits[self.stalled][1]
 
     @property
     def longest_s(self) -> float:
-        """The longest wait of any part during the last ``STALL_S``."""
+        """The longest wait of any work during the last ``STALL_S``."""
         return max(self._longest)
 
     @property
     def trouble(self) -> Part | None:
-        """The first stalled part that can be a trouble, once any part has waited for its ``trouble_s``."""
+        """The stall to report as a trouble, or None. Once any kind has waited for its ``trouble_s``, this is the first stalled kind that
+        can be reported."""
         waits = [(part, waited_s) for part, (_, waited_s) in self._waits.items() if part.trouble_s < math.inf]
         if not any(waited_s >= part.trouble_s for part, waited_s in waits):
             return None

@@ -1,8 +1,10 @@
-"""The one rule for a server that makes no progress, with any engine (docs/design/fitness.md).
+"""Makes a leader that has stopped making progress hand over to a healthier server, with Raft or etcd (docs/design/fitness.md).
 
-Every server watches its own ``stalls``, and reports the trouble ``not_applying``. A stalled leader asks the other voters how they are. It
-hands over to one that has no hindrance, and whose longest recent wait is at most half its own. So it stays if all servers are slow.
-Writes pause until the successor has the whole log, so a server that has been behind for ``STALL_S`` is no successor.
+Every server monitors its own ``stalls``, and reports a lasting one as the persistent problem (trouble) ``not_applying``. A stalled leader
+polls the status of the other voters. It hands over to one that has no fault, and whose longest recent wait is at most half its own. So the
+leader stays if all servers are slow.
+
+Writes pause until the successor has the whole log, so a server that has been behind for ``STALL_S`` is never chosen.
 """
 
 from __future__ import annotations
@@ -26,14 +28,17 @@ log = logging.getLogger("rostra.consensus")
 
 TROUBLE: Final = "not_applying"
 ASK_S: Final = 1.0
-"""How long another server may take to say how it is."""
+"""Timeout of a status request to another server."""
 
 Status: TypeAlias = consensus_pb2.ConsensusServiceGetStatusResponse
 
 
 class Succession:
-    """``ask`` returns the status of another server within a timeout. ``hand_over`` returns when another server leads. ``elects``: the
-    servers elect the leader, so a majority of them must be able to store a vote."""
+    """Monitors this server's progress, and transfers leadership away from it while it is stalled.
+
+    ``ask`` returns the status of another server within a timeout. ``hand_over`` returns when another server leads. ``elects`` is true if
+    the servers elect the leader, so that a majority of them must be able to store a vote.
+    """
 
     def __init__(
         self,
@@ -50,7 +55,7 @@ class Succession:
         self._elects = elects
         self._told: set[str] = set()
         self._committed: deque[int] = deque([0], maxlen=round(STALL_S / LOOK_S))
-        """The commit index at each look of the last ``STALL_S``, the oldest first."""
+        """The commit index at each poll of the last ``STALL_S``, the oldest first."""
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -76,7 +81,7 @@ class Succession:
             troubles.report(TROUBLE, f"{part.text.capitalize()}.", source=self)
 
     def _reason(self) -> Part | None:
-        """The stalled part, if this server leads and is not the only voter."""
+        """Returns the stall that calls for a transfer, if this server is the leader and not the only voter."""
         leads = self._engine.state == "leader" and len(self._engine.view.configuration.voters) > 1
         part = self._stalls.stalled
         return part if leads and part is not None and part.hinders_leader else None
@@ -111,7 +116,7 @@ class Succession:
         return min(current, key=lambda peer: (reached[peer] < last_committed, found[peer].longest_wait_ms), default=None)
 
     async def _status_of(self, peer: PeerId) -> Status | None:
-        """None if the server does not answer, or does not follow this leader."""
+        """Returns the status of a server, or None if it does not respond or does not follow this leader."""
         try:
             status = await self._ask(peer, ASK_S)
         except RostraError:
@@ -130,5 +135,5 @@ class Succession:
 def _progress(status: Status) -> consensus_pb2.ServerProgress:
     if status.HasField("progress"):
         return status.progress
-    is_full = "disk_full" in status.stats  # all that a server before version 0.4 tells
+    is_full = "disk_full" in status.stats  # all that a server before version 0.4 reports
     return consensus_pb2.ServerProgress(hindrance="full" if is_full else "", cannot_write=is_full, longest_wait_ms=round(STALL_S * 500))

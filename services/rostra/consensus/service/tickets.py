@@ -1,7 +1,8 @@
-"""Tickets prove that a caller is a server, where certificates cannot (docs/design/doors.md#tickets).
+"""Tickets are secrets that prove that a caller is a server, where certificates cannot (docs/design/doors.md#tickets).
 
-The program that answers at the address of a server counts as that server. Each call to another server carries a secret ticket that is valid
-only there. The receiver asks the servers that it knows, over its own connections, for the digests of their tickets, and compares.
+The process that responds at the address of a server counts as that server. Each call to another server carries a ticket that is valid only
+for that receiver. To verify it, the receiver connects to the servers that it knows, requests the digests of their tickets, and compares
+them.
 """
 
 from __future__ import annotations
@@ -28,13 +29,14 @@ log = logging.getLogger("rostra.consensus")
 
 TICKET_KEY: Final = "x-rostra-ticket"
 OLD_S: Final = 1.0
-"""After a server has answered as a version without tickets, calls without one are admitted for this long. Then it is asked again."""
+"""After a server has responded as an old version without tickets, calls without a ticket are accepted for this long. Then that server is
+queried again."""
 WARN_S: Final = 600.0
 """Time between two warnings about such a server."""
 
 
 class Tickets:
-    """The tickets of this process. They end with it."""
+    """The tickets that this process sends. They become invalid when it exits."""
 
     def __init__(self) -> None:
         self._secret = secrets.token_bytes(32)
@@ -44,12 +46,13 @@ class Tickets:
         return hmac.digest(self._secret, node_id.encode(), "sha256").hex()
 
     def digest_for(self, node_id: str) -> bytes:
-        """What this node needs to recognise its ticket. It is no secret."""
+        """Returns the digest with which that node verifies the ticket that it receives. The digest is not secret."""
         return _digest(self.to(node_id))
 
 
 class TicketCheck:
-    """``servers`` returns the other servers of the datacenter. ``ask`` gets the status of one, with the digest for this node."""
+    """Verifies the tickets of incoming calls. ``servers`` returns the other servers of the datacenter. ``ask`` returns the status of one of
+    them, including the ticket digest for this node."""
 
     def __init__(
         self,
@@ -66,7 +69,8 @@ class TicketCheck:
         self._warned_at = -math.inf
 
     async def standing(self, context: Any, *, needs_ticket: bool = False) -> Standing:
-        """Whether the caller is a server. ``FOR_NOW``: it has no valid ticket, but it may be a running server that knows none."""
+        """Returns whether the caller is a server. The result is ``FOR_NOW`` if the caller has no valid ticket, but may be a server of an
+        old version without tickets."""
         ticket = next((value for key, value in context.invocation_metadata() or () if key == TICKET_KEY), "")
         if needs_ticket and not ticket:  # otherwise each call of a replica would wait for every dead server
             return Standing.NO
@@ -86,9 +90,10 @@ class TicketCheck:
         return Standing.FOR_NOW if self._clock() - self._old_at < OLD_S else Standing.NO
 
     def _question_to(self, server: PeerId) -> asyncio.Task[None]:
-        """All callers share one question to each server. It outlives them, so that a caller who gave up is known at the next attempt."""
+        """Returns the task that fetches a server's digest. All callers share it. It outlives them, so that a caller that timed out is
+        recognised at its next attempt."""
         if server.node_id not in self._asking:
-            # An empty context: the question must not carry the token of the caller.
+            # An empty context: the request must not carry the token of the caller.
             task = asyncio.create_task(self._learn(server), name=f"consensus: ticket of {server.node_id}", context=contextvars.Context())
             task.add_done_callback(lambda _: self._asking.pop(server.node_id))
             self._asking[server.node_id] = task

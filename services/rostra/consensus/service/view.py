@@ -1,7 +1,7 @@
-"""What a server knows of its cluster and its log, whatever the engine.
+"""The read-only interface to one server's local knowledge of its cluster and its log, shared by the Raft and etcd backends.
 
-It is read in the event loop, at any time, without waiting. It may be behind the other servers: only ``Engine.read_index`` and its variants
-ask them.
+It can be read in the event loop at any time, without waiting. It may be behind the other servers: only ``Engine.read_index`` and its
+variants contact them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Leadership(Struct, frozen=True):
     leader_address: str
     is_leader: bool
     needs_no_leader: bool = False
-    """Nobody leads, but this server takes reads and writes all the same. Only with the log in etcd."""
+    """There is no leader, but this server still serves reads and writes. This happens only with the etcd backend."""
     has_diverged: bool = False
     """The cluster has lost entries that this server has committed. No leader is named then."""
 
@@ -43,7 +43,8 @@ class LogView(Protocol):
         ...
 
     def term(self, index: int) -> int | None:
-        """The term of an entry, also of that at ``base_index``. None if the log does not have it; 0 for index 0."""
+        """Returns the term of an entry, including the one at ``base_index``. Returns None if the log does not have it, and 0 for index
+        0."""
         ...
 
     def slice(self, low: int, high: int, *, max_bytes: int = ..., max_count: int = ...) -> Sequence[Entry]:
@@ -66,7 +67,7 @@ class View(Protocol):
 
     @property
     def configuration(self) -> Configuration:
-        """The members, and the level of commands that the log may hold."""
+        """The members, and the highest command level (format version) that the log may hold."""
         ...
 
     @property

@@ -32,7 +32,7 @@ class Watched(Generic[Value]):
         changed.set()
 
     async def changes(self) -> AsyncIterator[Value]:
-        """The current value, then the newest one after each change."""
+        """Yields the current value, then the newest one after each change."""
         seen = -1
         while True:
             if seen != self._version:

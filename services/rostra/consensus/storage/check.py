@@ -3,9 +3,9 @@
 The check runs in a child process, for the reasons in ``rostra.common.lmdb_check``.
 
 The child first checks the length of the file and the data that a start reads, and reports that the log can be opened. Then it reads the
-snapshot that the log names, and every page and value of the log. For a small log, the server waits for all of this. For a large one
-(measured: 1 s for 100,000 entries) the server starts meanwhile, and ends if the check finds damage. The server also checks everything that
-it reads itself, as always.
+snapshot that the log refers to, and every page and value of the log. For a small log, the server waits for all of this. For a large one
+(measured: 1 s for 100,000 entries) the server starts meanwhile, and exits if the check finds corruption. The server also checks everything
+that it reads itself, as always.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ HEAD_BYTES: Final = 2 * 64 * 1024
 
 
 class StoreCheck:
-    """One check of one store. Call ``before_start``, then ``verdict`` while the server runs, and ``stop`` at its end."""
+    """One check of one store. Call ``before_start``, then ``verdict`` while the server runs, and ``stop`` when the server stops."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -68,11 +68,12 @@ class StoreCheck:
             self._conclude()
 
     async def verdict(self) -> None:
-        """Returns when the rest of the check has found no damage, or when the check was ended. Otherwise raises ``StorageDamaged``."""
+        """Waits for the rest of the check. Raises ``StorageDamaged`` if it finds corruption. Returns normally if it finds none, or was
+        interrupted."""
         await asyncio.to_thread(self._conclude)
 
     def stop(self) -> None:
-        """Ends the check if it still runs."""
+        """Kills the check if it is still running."""
         if self._child is not None:
             self._is_stopped = True
             self._child.kill()
@@ -88,7 +89,7 @@ class StoreCheck:
 
 
 def refusal(directory: Path, reason: str) -> StorageDamaged:
-    """The error with which a server ends: the reason with the name of the file, and the way out."""
+    """Returns the error with which the server exits. It has the reason, the name of the file, and how to recover."""
     named = reason if f"{directory}{os.sep}" in reason else f"{directory / LOG_FILE}: {reason}"
     return StorageDamaged(
         f"{named}. Move the directory {directory} away. If other servers have the Raft log, start this one without -bootstrap: it joins "
@@ -117,12 +118,13 @@ def check_here(directory: Path) -> int:
 
 
 def _made_after_the_log(directory: Path) -> list[Path]:
-    """What exists of the things that a first start creates only when the log is on disk."""
+    """Returns the existing paths among those that a first start creates only after the log is on disk. They prove that there was a log."""
     return [path for path in (directory / JOURNAL_FILE, directory / SNAPSHOTS) if path.exists()]
 
 
 def _check_promise(directory: Path) -> None:
-    """The promise keeps a server without a log from beginning two clusters."""
+    """Raises ``StorageDamaged`` if the bootstrap promise file is corrupt. That file keeps a server without a log from starting two
+    clusters."""
     path = directory / PROMISE
     try:
         decode_configuration(path.read_bytes())
@@ -136,13 +138,13 @@ def _check_promise(directory: Path) -> None:
 
 
 def _is_lost_head(directory: Path) -> bool:
-    """Whether a power cut in the first start has left the length of the new file, but not its content."""
+    """Whether a power cut during the first start has left a new log file that contains only zeros."""
     path = directory / LOG_FILE
     return not _made_after_the_log(directory) and path.exists() and path.stat().st_size <= HEAD_BYTES and not any(path.read_bytes())
 
 
 def _is_unused(directory: Path) -> bool:
-    """Whether a first start ended after it created the file and before it wrote to it."""
+    """Whether a first start was interrupted after it created the file and before it wrote to it."""
     path = directory / LOG_FILE
     if _made_after_the_log(directory):
         return False

@@ -1,7 +1,9 @@
-"""The durable log store: small writes go to a journal with one sync, and later to LMDB, many in one transaction.
+"""The durable Raft log store. Small writes go to a journal file, which needs only one sync, and are later flushed to LMDB in one
+transaction.
 
-LMDB has the log as it was when the journal's present generation began, and the number of that generation. What came since is in the journal
-and in memory. A start brings it to LMDB. So does a clean stop: then older versions can open the directory too.
+Each flush starts a new *generation* of the journal. LMDB has the log as it was at the start of the current generation, and that
+generation's number. Newer writes are in the journal and in memory. They are flushed at startup, and also at a clean stop, so that older
+versions can open the directory.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from rostra.consensus.storage.storage import StorageDamaged, StorageFailed, Stor
 
 JOURNAL_FILE: Final = "journal"
 JOURNAL_BYTES: Final = 1 << 20
-"""While a full journal is brought to LMDB, the next write waits."""
+"""Size of the journal. While a full journal is flushed to LMDB, the next write waits."""
 
 _ENCODE = msgspec.msgpack.Encoder().encode
 _DECODE = msgspec.msgpack.Decoder(list[Write]).decode
@@ -52,7 +54,8 @@ class DiskStore:
             raise
 
     def _replay(self) -> None:
-        """Brings to LMDB what a crash left in the journal. That is acknowledged already, so a server starts on a full disk too."""
+        """Flushes to LMDB the writes that a crash left in the journal. They are already acknowledged, so they may use the disk reserve, and
+        a server can start on a full disk."""
         self._tree.recover()
         mark = self._tree.journal
         if mark is None:
@@ -91,7 +94,7 @@ class DiskStore:
         if any(write.shrink for write in writes):
             self._make_room(writes)
         room = room_for(writes)
-        restores = any(write.restore for write in writes)  # the older snapshot and the log take room until this write is done
+        restores = any(write.restore for write in writes)  # the older snapshot and the log occupy disk space until this write is done
         self._tree.require_room(self._pending_room + room, may_use_reserve=restores)
         data = _ENCODE(writes)
         if not self._journal.has_room(len(data)) or any(write.snapshot is not None or write.compact_to for write in writes):
@@ -109,7 +112,8 @@ class DiskStore:
                 self._remember(write.entries)
 
     def _make_room(self, writes: Sequence[Write]) -> None:
-        """Compacts the log ahead of the entries that wait for room, and shrinks its file. A compaction after a restore must wait for it."""
+        """Frees disk space: performs the compactions in ``writes`` before their entries, which are waiting for space, and shrinks the file.
+        A compaction that follows a restore is not moved ahead of it."""
         self._tree.require_room(self._pending_room, may_use_reserve=True)
         earlier = takewhile(lambda write: not write.restore, writes)
         cuts = [Write(0, snapshot=write.snapshot, compact_to=write.compact_to) for write in earlier if write.snapshot is not None]
@@ -118,7 +122,7 @@ class DiskStore:
             self._tree.shrink()
 
     def _remember(self, entries: Sequence[Entry]) -> None:
-        """The entries replace all from the first one's index on."""
+        """Keeps journaled entries in memory for readers. They replace all entries from the index of the first one on."""
         first, (start, recent) = entries[0].index, self._recent
         if recent and first >= start:
             recent[first - start :] = entries
@@ -126,7 +130,8 @@ class DiskStore:
             self._recent = first, list(entries)
 
     def _settle(self, writes: Sequence[Write], *, may_use_reserve: bool = False) -> None:
-        """Brings everything to LMDB, and begins the journal anew. After ``StorageFull``, everything is as before."""
+        """Writes the journaled writes and ``writes`` to LMDB, and starts a new journal generation. After ``StorageFull``, nothing has
+        changed."""
         mark = JournalMark(random.getrandbits(64), self._journal_bytes, self._journal.sealed_generation)
         with self._noting_failure():
             self._tree.perform_and_mark([*self._pending, *writes], mark, may_use_reserve=may_use_reserve)
@@ -147,7 +152,7 @@ class DiskStore:
 
     def close(self) -> None:
         if not self._failed:
-            with contextlib.suppress(StorageFull, StorageFailed):  # the journal has it
+            with contextlib.suppress(StorageFull, StorageFailed):  # the writes are safe in the journal
                 self._tree.perform(self._pending)
         self._journal.close()
         self._tree.close()

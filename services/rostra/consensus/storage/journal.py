@@ -1,16 +1,17 @@
-"""A file of fixed size for small writes that must be on disk soon.
+"""The write-ahead journal of the Raft log store: a file of fixed size that makes small writes durable with a single sync.
 
-A record is written in place and is durable with one sync, because the blocks of the file exist already. A transaction of LMDB needs two
-syncs, one after the other: of its pages, and of its root.
+One sync is enough because records overwrite blocks that already exist. An LMDB transaction needs two syncs in sequence: one for its pages,
+and one for its root.
 
-Records lie one after the other from the start of the file. Each has the present *generation*, a random number. A new generation begins at
-the start again, and so forgets all records.
+Records are stored one after the other from the start of the file. Each carries the current *generation*, a random number. A new generation
+starts at the beginning of the file again, which invalidates all earlier records.
 
-The *seal* at the end of the file says where the newest record begins. It is written with each record, and the same sync serves both. Each
-record is on disk before the next one is written, so a bad or missing record before that place is damage. The newest record may be half
-there after a power cut, and was then not acknowledged. Damage to it looks the same, so it gives a warning.
+The *seal* is a trailer at the end of the file that holds the offset of the newest record. It is written with each record, and the same sync
+covers both. Each record is on disk before the next one is written, so a bad or missing record before that offset means corruption. The
+newest record may be incomplete after a power cut, in which case it was never acknowledged. Corruption of that record looks the same, so it
+causes a warning.
 
-Versions before 0.4 neither write nor read a seal. In their journals, only a bad record with a good one after it shows damage.
+Versions before 0.4 neither write nor read a seal. In their journals, corruption shows only as a bad record that is followed by a good one.
 """
 
 from __future__ import annotations
@@ -36,13 +37,13 @@ _SEAL: Final = struct.Struct(">QII")
 
 
 class Journal:
-    """Writes records, from the first ``begin`` on. Raises ``OSError`` if the disk fails."""
+    """Appends records to the journal. ``begin`` must be called first. Raises ``OSError`` if the disk fails."""
 
     def __init__(self, path: Path, size: int) -> None:
-        """Makes the file, unless it has this size. Its records must be in the log already."""
+        """Opens the file, and recreates it unless it has this size. Its existing records must already be in the log store."""
         self._size = self._position = size - _SEAL.size
         self._generation = self.sealed_generation = 0
-        """``sealed_generation`` is that of the seal on disk."""
+        """``sealed_generation`` is the generation in the seal on disk."""
         self._file = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         is_new = os.fstat(self._file).st_size != size
         if is_new:
@@ -54,7 +55,7 @@ class Journal:
             sync_directory(path.parent)
 
     def begin(self, generation: int) -> None:
-        """Forgets all records."""
+        """Starts a new generation, which invalidates all records."""
         self._generation, self._position = generation, 0
 
     def has_room(self, length: int) -> bool:
@@ -62,7 +63,7 @@ class Journal:
         return self._position + _HEAD.size + length <= self._size
 
     def append(self, data: bytes) -> None:
-        """Returns when the record is on disk."""
+        """Appends a record, and returns when it is on disk."""
         record = _HEAD.pack(self._generation, len(data), _checksum(self._generation, data)) + data
         self._write(record, self._position)
         self._write(_seal(self._generation, self._position), self._size)
@@ -80,8 +81,10 @@ class Journal:
 
 
 def read_records(path: Path, size: int, generation: int, sealed_before: int | None) -> Iterator[bytes]:
-    """The data of every record, in order. Raises ``StorageDamaged`` if there may have been more. ``sealed_before``: the generation of the
-    seal when this generation began; None if the journal has no seal."""
+    """Yields the data of every record of this generation, in order. Raises ``StorageDamaged`` if records may have been lost.
+
+    ``sealed_before`` is the generation that the seal had when this generation started, or None if the journal has no seal.
+    """
     try:
         content = path.read_bytes()
     except FileNotFoundError:
@@ -113,7 +116,7 @@ def _seal(generation: int, position: int) -> bytes:
 
 
 def _newest(path: Path, seal: bytes, generation: int, sealed_before: int) -> int | None:
-    """The position of the newest record. None if this generation has no record that was acknowledged."""
+    """Returns the offset of the newest record, or None if this generation has no acknowledged record."""
     found, position, _ = _SEAL.unpack(seal)
     if seal != _seal(found, position):
         raise StorageDamaged(f"{path} is damaged at its end, which says how many writes it has")
@@ -123,7 +126,7 @@ def _newest(path: Path, seal: bytes, generation: int, sealed_before: int) -> int
 
 
 def _record(content: bytes, position: int, generation: int) -> bytes | None:
-    """The data of the record at this place, if it is whole and of this generation."""
+    """Returns the data of the record at this offset, or None unless it is intact and of this generation."""
     if position + _HEAD.size > len(content):
         return None
     found, length, checksum = _HEAD.unpack_from(content, position)

@@ -1,6 +1,7 @@
-"""A Raft log that does not begin at index 1, so that its indexes are above those of earlier logs (``rostra.common.model.first_index``).
+"""Lets a Raft log start at an index above 1, so that its indexes are higher than those of earlier logs
+(``rostra.common.model.first_index``).
 
-The log begins after an empty snapshot, as if the entries before it had been compacted.
+The log starts after an empty snapshot, as if the entries before it had been compacted.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from rostra.consensus.core.model import SnapshotMeta
 
 
 def empty_snapshot(configuration: Configuration, first_index: int) -> SnapshotMeta:
-    """The snapshot before ``first_index``. It is the same on every server, and has the term and the time of a first entry."""
+    """Returns the empty snapshot before ``first_index``. It is the same on every server, and has the term and the time of a first entry."""
     return SnapshotMeta(
         snapshot_id="empty",
         cluster_id=configuration.cluster_id,

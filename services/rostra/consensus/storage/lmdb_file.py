@@ -1,8 +1,9 @@
-"""The file of the log: an open LMDB environment, and its size on the disk.
+"""Opens the LMDB file of the Raft log, and manages its size on disk.
 
-LMDB uses the pages of removed entries again, but never gives them back to the disk. Only a copy without them does that.
+LMDB reuses the pages of removed entries, but never releases them to the file system. The only way to shrink the file is to replace it with
+a compacted copy.
 
-All descriptors stay open. So writing the log never needs a new one, and continues while the process has none left.
+All file descriptors stay open. So writing the log never needs a new one, and continues when the process has run out of them.
 """
 
 from __future__ import annotations
@@ -21,11 +22,11 @@ from rostra.common.files.durable import changing_directory
 from rostra.common.system import sync_file
 
 SPARE_BYTES: Final = 1024**2
-"""A transaction takes at most so much of the file for pages without new entries."""
+"""The most that a transaction grows the file by, apart from the pages for new entries."""
 OPEN_TRIES: Final = 5
 OPEN_PAUSE_S: Final = 0.05
 COPY: Final = "copy-"
-"""The start of the names of an unfinished copy and of its lock file."""
+"""The file name prefix of an unfinished copy and of its lock file."""
 
 
 class LmdbFile:
@@ -50,7 +51,7 @@ class LmdbFile:
 
     @property
     def size(self) -> int:
-        """The bytes up to the last page that LMDB has ever taken."""
+        """The bytes up to the last page that LMDB has ever allocated."""
         return int(self.environment.info()["last_pgno"] + 1) * self.page_size
 
     @property
@@ -61,16 +62,19 @@ class LmdbFile:
         return int(sum(table["branch_pages"] + table["leaf_pages"] + table["overflow_pages"] for table in tables)) * self.page_size
 
     def extend(self, room: int) -> None:
-        """Makes the file as long as the next transaction may need it. LMDB counts pages at the end that a transaction took and gave back,
-        but never writes them. Then the file would look as if it was cut short (``check``)."""
+        """Extends the file to the length that the next transaction may need.
+
+        LMDB counts trailing pages that a transaction allocated and freed again, but never writes them. Without this, the startup check
+        (``check``) would consider the file truncated.
+        """
         needed = self.size + room + SPARE_BYTES
         if os.fstat(self._descriptor).st_size < needed:
             os.ftruncate(self._descriptor, needed + SPARE_BYTES)
             sync_file(self._descriptor)
 
     def shrink(self) -> LmdbFile | None:
-        """Puts a copy without the unused pages in the place of this file. The caller must use the copy from now on, and close this file.
-        Returns None, and changes nothing, if there is no room or no descriptor for the copy."""
+        """Replaces this file with a copy without the unused pages, and returns the copy. The caller must use the copy from now on, and
+        close this file. Returns None, and changes nothing, if there is no disk space or no file descriptor for the copy."""
         path = self._path.with_name(f"{COPY}{uuid.uuid4().hex}")  # lmdb refuses a name under which this process has a file open
         with contextlib.ExitStack() as change:
             try:
@@ -83,7 +87,7 @@ class LmdbFile:
                 path.unlink(missing_ok=True)
                 _lock_of(path).unlink(missing_ok=True)
                 return None
-            # A crash between these two does no harm: the first process that opens a file fills its lock file anew.
+            # A crash between these two does no harm: the first process that opens a file reinitializes its lock file.
             path.replace(self._path)
             _lock_of(path).replace(_lock_of(self._path))
         copy._path = self._path

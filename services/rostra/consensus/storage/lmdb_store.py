@@ -1,10 +1,10 @@
-"""The log in LMDB, a copy-on-write B+tree whose transactions are atomic and durable when they end.
+"""Stores the Raft log in LMDB, a copy-on-write B+tree whose transactions are atomic, and durable once committed.
 
 There are three tables:
 
 - ``log``: index to entry.
 - ``configurations``: index to data, so that a start does not need to read the whole log for them.
-- ``meta``: format version, store ID, hard state, base (the entry after which the log begins), latest snapshot, and what the journal of
+- ``meta``: format version, store ID, hard state, base (the entry after which the log starts), latest snapshot, and what the journal of
   ``DiskStore`` needs.
 
 Every value has a CRC-32 of key and value. LMDB does not check its pages, and the checksum also detects an entry under a wrong key.
@@ -14,8 +14,8 @@ What happens on a fault:
 - *Full disk*: the free space is checked before a transaction begins, so that a full disk aborts it cleanly. After ``StorageFull`` the same
   writes may be tried again.
 - *Failed write or fsync*: the kernel may have dropped the dirty pages, and would report success the next time (fsyncgate, 2018). The store
-  raises ``StorageFailed`` and does not use the environment again. The process ends.
-- *Power cut*: LMDB writes changed pages to new places, and the root last. So a start finds either the old tree or the new one.
+  raises ``StorageFailed`` and does not use the environment again. The process exits.
+- *Power cut*: LMDB writes changed pages to new locations, and the root last. So a start finds either the old tree or the new one.
 """
 
 from __future__ import annotations
@@ -49,10 +49,11 @@ LOG_FILE = "log.mdb"
 MAP_SIZE = 64 * 1024**3
 """The address space for the file, not its size: the log is compacted long before it is that large."""
 RESERVE_BYTES = 16 * 1024**2
-"""Free disk space that is required in addition to the size of a transaction: for the pages of the tree, and for the end of a snapshot."""
+"""Free disk space that is required in addition to the size of a transaction, for the pages of the tree and for completing a snapshot."""
 DELETIONS_PER_TRANSACTION = 4096
 DELETED_BYTES_PER_TRANSACTION = 16 * 1024**2
-"""Compacted entries are removed in slices, since their space is not needed at once: so much, and twice as much as is new."""
+"""Compacted entries are deleted gradually, since their space is not needed immediately. Each transaction deletes up to these limits, plus
+twice as much as it adds."""
 DELETIONS_PER_STEP = 32
 
 _META_KEYS = frozenset({b"format_version", b"store_id", b"base", b"hard_state", b"snapshot", b"journal"})
@@ -66,7 +67,7 @@ _ENCODE = msgspec.msgpack.Encoder().encode
 
 
 class JournalMark(msgspec.Struct, frozen=True, array_like=True):
-    """Says that the directory has a journal of ``size`` bytes, and that its records of this generation are newer than the tables.
+    """Records that the directory has a journal of ``size`` bytes, and that its records of this generation are newer than the tables.
     ``sealed_before`` is for ``read_records``. Versions before 0.4 ignore it."""
 
     generation: int
@@ -80,7 +81,8 @@ _MARK_DECODER = msgspec.msgpack.Decoder(JournalMark)
 class LmdbStore:
     """One log in one directory, which it creates with mode 0700. A second process is refused, unless it only reads.
 
-    ``has_journal``: the caller reads the journal that ``journal`` names."""
+    ``has_journal`` means that the caller replays the journal, so that a log whose newest writes are in a journal may be opened.
+    """
 
     blocks = True
 
@@ -144,7 +146,8 @@ class LmdbStore:
         return store_id
 
     def _check_names(self, transaction: lmdb.Transaction, version: int) -> None:
-        """Some values are optional, so one whose name is corrupt would count as never written."""
+        """Raises ``StorageDamaged`` for an unknown key in ``meta``. Some values are optional, so one with a corrupt key would otherwise
+        count as never written."""
         names = {bytes(name) for name in transaction.cursor().iternext(values=False)}
         if unknown := names - _META_KEYS:
             raise StorageDamaged(f"{self._path}: the name of a value is damaged: {min(unknown)[:40]!r}")
@@ -214,7 +217,7 @@ class LmdbStore:
         self.perform_and_mark(writes, None)
 
     def perform_and_mark(self, writes: Sequence[Write], journal: JournalMark | None, *, may_use_reserve: bool = False) -> None:
-        """``perform``, and replaces ``journal`` in the same transaction."""
+        """Performs the writes, and stores the mark ``journal`` in the same transaction. None removes the mark."""
         assert not self._failed, "a failed store is not written again"
         room = room_for(writes)
         if not may_use_reserve:
@@ -244,7 +247,7 @@ class LmdbStore:
             raise StorageFailed(f"{self._directory}: writing the log failed: {error}") from error
 
     def require_room(self, needed_bytes: int, *, may_use_reserve: bool = False) -> None:
-        """Raises ``StorageFull`` if the disk has less than that and the reserve."""
+        """Raises ``StorageFull`` unless the disk has ``needed_bytes`` free, plus the reserve."""
         self.room_bytes = self.free_bytes()
         if self.room_bytes < needed_bytes + (SPARE_BYTES if may_use_reserve else self._reserve_bytes):
             raise StorageFull("the disk is full")
@@ -255,7 +258,8 @@ class LmdbStore:
         return status.f_bavail * status.f_frsize
 
     def shrink(self) -> None:
-        """Gives the pages of compacted entries back to the disk, if they are many, and if there is room for a copy of the others."""
+        """Releases the pages of compacted entries to the file system, if there are many and there is space for a copy of the remaining
+        pages."""
         with self._writing():
             while self._deleted_to < self._base_index and self.free_bytes() >= SPARE_BYTES:
                 self._file.extend(0)
@@ -271,7 +275,7 @@ class LmdbStore:
 
     @property
     def journal(self) -> JournalMark | None:
-        """The journal that a start must read."""
+        """The mark of the journal that must be replayed at startup, or None."""
         with self._file.environment.begin(db=self._file.meta) as transaction:
             mark = transaction.get(b"journal")
         return None if mark is None else _MARK_DECODER.decode(_checked(b"journal", bytes(mark), "journal"))
@@ -365,7 +369,7 @@ class LmdbStore:
 
 
 def room_for(writes: Sequence[Write]) -> int:
-    """The disk space that these writes may take."""
+    """Returns the disk space that these writes may need."""
     return sum([len(entry.data) + 64 for write in writes for entry in write.entries]) * 2
 
 

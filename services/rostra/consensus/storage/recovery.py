@@ -29,7 +29,8 @@ log = logging.getLogger("rostra.consensus")
 
 FILE: Final = "peers.json"
 SKIPPED_TERMS: Final = 1000
-"""The lost servers may have held elections without this one. Raft cannot distinguish two entries with the same index and term."""
+"""How far recovery raises the term. The lost servers may have held elections without this one, and those terms must not be reused, because
+Raft cannot distinguish two entries with the same index and term."""
 
 
 class Peer(msgspec.Struct, forbid_unknown_fields=True):
@@ -84,7 +85,7 @@ def _configuration(path: Path, former: Configuration, own: PeerId) -> Configurat
 
 
 def _plain_id(text: str) -> str:
-    """The standard form of a UUID, which may be written with capitals, with braces or without dashes."""
+    """Returns the standard form of a UUID, which may be written with capitals, with braces or without dashes."""
     try:
         return str(uuid.UUID(text.strip()))
     except ValueError:
@@ -92,8 +93,8 @@ def _plain_id(text: str) -> str:
 
 
 def _member(path: Path, peer: Peer, former: Configuration, own: PeerId) -> Member:
-    """The member for a server of the list. Consul's file names nodes, but rostra's Raft members are stores. The store is the one that the
-    last configuration has for the node."""
+    """Returns the Raft member for a server in the file. Consul's file lists only node IDs, but rostra's Raft members also have a store ID,
+    which identifies their log on disk. It is taken from the last configuration."""
     known: Sequence[Member] = [member for member in former.members if member.id.node_id == peer.id]
     suffrage = Suffrage.LEARNER if peer.non_voter else Suffrage.VOTER
     if peer.id == own.node_id:

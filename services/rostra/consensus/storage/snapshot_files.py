@@ -17,16 +17,16 @@ Result = TypeVar("Result")
 
 
 class SnapshotFiles:
-    """An asynchronous ``SnapshotStore``. Raises ``StorageFull`` if a write fails, whether for lack of room or of descriptors."""
+    """An asynchronous ``SnapshotStore``. Raises ``StorageFull`` if a write fails, whether for lack of disk space or of file descriptors."""
 
     def __init__(self, store: SnapshotStore) -> None:
         self.store = store
         self._thread = DiskThreads(1, "consensus-snapshots")
         self.running: object | None = None
-        """Stands for the operation that the thread is in, if any."""
+        """A marker object that is new for each operation in the thread, or None while it is idle. Stall detection uses it."""
 
     async def read(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
-        """The data, in chunks."""
+        """Yields the data in chunks."""
         chunks = self.store.read(meta)
         while (chunk := await self._in_thread(_next_chunk, chunks)) is not None:
             yield chunk
@@ -51,7 +51,7 @@ class SnapshotFiles:
         writer = self.store.create(meta, resume=True)
         if writer.offset <= size:
             return writer
-        writer.discard()  # the partial file already has the tail of the format, or invalid data after a crash
+        writer.discard()  # the partial file already has its trailer, or invalid data after a crash
         return self.store.create(meta)
 
     async def write(self, writer: SnapshotWriter, chunk: bytes) -> None:
@@ -74,11 +74,11 @@ class SnapshotFiles:
         await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._thread, close))
 
     def close(self) -> None:
-        """Ends the thread after its last operation. Does not wait for it."""
+        """Stops the thread after its last operation. Does not wait for it."""
         self._thread.shutdown(wait=False)
 
     async def _open(self, call: Callable[[*Values], SnapshotWriter], *values: *Values) -> SnapshotWriter:
-        """Closes the file if the caller is cancelled while the thread opens it."""
+        """Opens a writer in the thread. If the caller is cancelled meanwhile, the file is closed again."""
         opening = self._thread.submit(lambda: self._run(call, *values))
         try:
             return await asyncio.wrap_future(opening)

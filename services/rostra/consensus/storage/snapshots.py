@@ -1,13 +1,12 @@
-"""Snapshots of the state machine, as files. Their data is opaque to consensus. A snapshot is complete or absent.
+"""Stores snapshots of the state machine as files. Their data is opaque to consensus. A snapshot is either complete or absent.
 
-The order is: write a partial file, sync it, rename it, sync the directory, name it as the latest one in the log store, remove older ones.
-So after a crash at any point, the snapshot that the log store names exists.
+The order is: write a partial file, sync it, rename it, sync the directory, record it as the latest one in the log store, remove older ones.
+So after a crash at any point, the snapshot that the log store refers to exists.
 
-Format: magic with format version, length and CRC-32 of the header, header (``SnapshotMeta``), data, length and CRC-32 of the data.
+File format: magic with format version, length and CRC-32 of the header, header (``SnapshotMeta``), data, length and CRC-32 of the data.
 
-A snapshot that is being received may be interrupted and resumed. The size of the partial data is the offset at which it continues. A crash
-may have corrupt the partial data. The length and the checksum from the sender show this at the end: the snapshot is then discarded, and
-sent again from the start.
+Receiving a snapshot may be interrupted and resumed, at the offset given by the size of the partial data. A crash may have corrupted that
+data. The sender's length and checksum reveal this at the end, and the snapshot is then discarded and sent again from the start.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ from rostra.errors import Unavailable
 MAGIC = b"ROSTRASNAP\x00\x01"
 CHUNK_BYTES = 256 * 1024
 LEFT_FREE_BYTES = 4 * 1024**2
-"""A snapshot leaves so much of the disk free, because the log needs some room to name it."""
+"""The disk space that a snapshot must leave free, because the log store needs some space to record it."""
 SYNC_BYTES = 32 * 1024**2
 """A large snapshot is synced in steps of this size. One long sync at its end would look like a disk that hangs."""
 
@@ -76,11 +75,12 @@ class SnapshotStore(Protocol):
     """Stores snapshots. Every method may block, so call it from a thread. Only one writer may be open at a time."""
 
     def create(self, meta: SnapshotMeta, *, resume: bool = False) -> SnapshotWriter:
-        """Begins a snapshot. With ``resume``, continues a partial one with exactly this description, if there is one."""
+        """Starts a snapshot. With ``resume``, continues a partial one with exactly this description, if there is one."""
         ...
 
     def read(self, meta: SnapshotMeta, offset: int = 0) -> Iterator[bytes]:
-        """The data from ``offset`` on, in chunks of at most ``CHUNK_BYTES``. Raises ``StorageDamaged`` at the end if it was corrupt."""
+        """Yields the data from ``offset`` on, in chunks of at most ``CHUNK_BYTES``. Raises ``StorageDamaged`` at the end if it was
+        corrupt."""
         ...
 
     def measure(self, meta: SnapshotMeta) -> tuple[int, int]:
@@ -107,7 +107,7 @@ class FileSnapshots:
     def create(self, meta: SnapshotMeta, *, resume: bool = False) -> SnapshotWriter:
         own = self.path(meta).with_suffix(".partial")
         for path in self._own_files(".partial"):
-            if path != own and path.name.partition("-")[0] <= own.name:  # it ends at no later index, so it only takes room
+            if path != own and path.name.partition("-")[0] <= own.name:  # it covers no later index, so it only wastes space
                 path.unlink(missing_ok=True)
         return _FileWriter(self.path(meta), meta, resume=resume)
 
@@ -134,7 +134,7 @@ class FileSnapshots:
             pass
 
     def discard_but(self, latest: SnapshotMeta, keeps_previous: bool = True) -> None:
-        # Newer files stay, finished or not: the log store may already name them, or name them soon.
+        # Newer files stay, finished or not: the log store may already refer to them, or do so soon.
         older = [path for path in self._own_files(".snapshot") if path.name < self.path(latest).name]
         partial = [path for path in self._own_files(".partial") if path.name < self.path(latest).name]
         for path in [*sorted(older)[: -1 if keeps_previous else None], *partial]:
@@ -211,7 +211,7 @@ class _FileWriter:
 
 
 def _layout(file: BinaryIO, meta: SnapshotMeta) -> tuple[int, int, int]:
-    """The start, length and checksum of the data. Raises ``StorageDamaged`` if the header is not the one of ``meta``."""
+    """Returns the offset, length and checksum of the data. Raises ``StorageDamaged`` if the header is not the one of ``meta``."""
     corrupt = StorageDamaged(f"{file.name} is damaged or cut short")
     file_size = os.fstat(file.fileno()).st_size
     head = file.read(len(MAGIC) + _HEAD.size)

@@ -1,7 +1,7 @@
-"""The interface of the log store (thesis figure 3.1: log, term, vote, configurations), and a store in memory for ``-dev``.
+"""The interface of the log store (Raft thesis, figure 3.1: log, term, vote, configurations), and a store in memory for ``-dev``.
 
 A store performs the core's ``Write`` values. ``perform`` returns only when they are on disk. One thread calls it with all waiting writes,
-so that one fsync serves them all. Reads come from another thread, and only ask for entries whose writes have completed. ``LmdbStore`` is
+so that one fsync serves them all. Reads come from another thread, and only request entries whose writes have completed. ``LmdbStore`` is
 the durable store; the same tests run with both.
 """
 
@@ -22,7 +22,7 @@ class StorageFull(RostraError):
 
 
 class StorageFailed(RostraError):
-    """A write or an fsync failed. The content of the disk is now unknown, so the process must end. Never try again."""
+    """A write or an fsync failed. The content of the disk is now unknown, so the process must exit. Never try again."""
 
 
 class StorageDamaged(RostraError):
@@ -37,7 +37,7 @@ class Store(Protocol):
 
     @property
     def latest_snapshot(self) -> SnapshotMeta | None:
-        """The snapshot that a start would find named. Any thread may read it."""
+        """The latest snapshot that is recorded on disk, which a restart would find. Any thread may read it."""
         ...
 
     @property
@@ -46,13 +46,14 @@ class Store(Protocol):
         ...
 
     def recover(self) -> Recovered:
-        """The stored state. Called once, before all other methods."""
+        """Returns the stored state. Called once, before all other methods."""
         ...
 
     def perform(self, writes: Sequence[Write]) -> None:
         """Writes everything to disk, in order, or nothing. Raises ``StorageFull`` or ``StorageFailed``.
 
-        To make room, a store may name a snapshot and compact the log ahead of the rest. Both concern only what is on disk already."""
+        To free space, a store may record a snapshot and compact the log ahead of the other writes. Both affect only what is on disk
+        already."""
         ...
 
     def entries(self, low: int, high: int) -> list[Entry]:

@@ -52,7 +52,7 @@ class StorageThread:
         self._queue.put(write)
 
     def stop(self, timeout_s: float) -> bool:
-        """Completes the queued writes, then ends the thread. Returns False if this takes longer than ``timeout_s``."""
+        """Completes the queued writes, then stops the thread. Returns False if this takes longer than ``timeout_s``."""
         self._stopping.set()
         self._queue.put(None)
         self._thread.join(timeout_s)
@@ -63,7 +63,7 @@ class StorageThread:
             while (first := self._queue.get()) is not None:
                 if not self._perform([first, *self._take_queued()]):
                     return
-        except BaseException as error:  # after any error in this thread, the process must end
+        except BaseException as error:  # after any error in this thread, the process must exit
             self._on_failed(error)
 
     def _take_queued(self) -> list[Write]:

@@ -1,6 +1,6 @@
-"""The other servers of a log in etcd. Their leases show only that they reach etcd.
+"""What a server of the etcd backend knows about the other servers. Their leases prove only that they reach etcd, not each other.
 
-``pool``      what gossip shows of them
-``contacts``  whether this server reaches them, so that it may lead
-``entrance``  keeps a server out of the log of another cluster
+``pool``      the other servers as gossip shows them
+``contacts``  whether this server can reach them, which it must in order to lead
+``entrance``  keeps a server from using the log of another cluster
 """

@@ -1,7 +1,8 @@
-"""Whether this server reaches the other servers (docs/design/etcd.md#partitioned-servers).
+"""Detects whether this server is partitioned from the other servers of the etcd backend (docs/design/etcd.md#partitioned-servers).
 
-A lease proves only that a server reaches etcd. So each server asks the others for their status, in rounds. It *reaches* one that answers,
-that says that it gets answers too, and that is alive in gossip. Only servers with a lease count: the others are dead, or of no use.
+A lease proves only that a server reaches etcd. So each server polls the status of the others, in rounds. Another server counts as *reached*
+if it responds, reports that it also gets responses from this one, and is alive in gossip. Only servers with a lease count: the others are
+dead, or cannot do any work.
 """
 
 from __future__ import annotations
@@ -20,20 +21,23 @@ from rostra.errors import NotLeader, RostraError
 from rostra.v1 import consensus_pb2
 
 ROUND_S: Final = 1.0
-"""Interval of the rounds, and the time that a server has for its response."""
+"""Interval of the polling rounds, and the timeout for each response."""
 PATIENCE_S: Final = 3.0
-"""Longer than the lease of a server that has died."""
+"""How long a changed result must persist before it counts. It is longer than the lease of a server that has died."""
 AGAIN_S: Final = 0.1
-"""Pause between two rounds while commands wait for one."""
+"""Pause between two rounds while commands are waiting for a successful one."""
 
 Ask: TypeAlias = Callable[[PeerId, float], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]]
 Responses: TypeAlias = Mapping[str, consensus_pb2.ServerContacts]
-"""What the servers that answered in a round say of their contacts, by process."""
+"""The responses of one round, by process ID. Each says which servers the responder has met, and which it cannot reach."""
 
 
 def isolation(own: str, others: Sequence[Server], responses: Responses, sight: Sight) -> str:
-    """Why the process ``own`` must not do the work of a leader; empty if it may. It must reach most servers, as with Raft. Half of them are
-    enough if the rest of the pool is on its side too."""
+    """Returns the reason why the process ``own`` must not act as the leader, or an empty string if it may.
+
+    It must reach a majority of the servers, as with Raft. Exactly half is enough if most gossip members are on its side of the partition
+    too.
+    """
     if not others:
         return ""
     if sight.is_deaf:
@@ -55,15 +59,15 @@ def _why_unreached(own: str, server: Server, responses: Responses, sight: Sight)
 
 
 class Steady:
-    """A finding that changes only when the rounds have contradicted it for ``PATIENCE_S``. One round is never enough: this process may have
-    stood still in it."""
+    """A boolean that changes only after the polling rounds have contradicted it for ``PATIENCE_S``. One round is never enough, because this
+    process may have been paused during it."""
 
     def __init__(self) -> None:
         self.holds = False
         self._contradicted_since: float | None = None
 
     def take(self, began: float, now: float, *, found: bool) -> None:
-        """Takes the result of a round."""
+        """Records the result of a round that started at ``began``."""
         if found is self.holds:
             self._contradicted_since = None
         elif self._contradicted_since is None:
@@ -73,22 +77,22 @@ class Steady:
 
 
 class Contacts:
-    """Makes the rounds while ``run`` is running."""
+    """Polls the other servers while ``run`` is running, and tracks which of them this server can reach."""
 
     def __init__(self, state: State, pool: Pool, ask: Ask) -> None:
         self.responses: Responses = {}
-        """Those of the last round."""
+        """The responses of the last round."""
         self.reason = ""
-        """The ``isolation`` of this server in the last round."""
+        """Why this server was isolated in the last round, or an empty string if it was not."""
         self._state = state
         self._pool = pool
         self._ask = ask
         self._isolated = Steady()
         self._lost: dict[str, Steady] = {}
-        """For each process that was asked in the last round, whether it does not answer."""
+        """For each process that was polled in the last round, whether it has stopped responding."""
         self._confirming = asyncio.Lock()
         self._confirmed_from = -math.inf
-        """When the last successful round of ``confirm`` began."""
+        """The start time of the last successful round of ``confirm``."""
 
     @property
     def others(self) -> list[Server]:
@@ -97,15 +101,16 @@ class Contacts:
 
     @property
     def is_cut_off(self) -> bool:
-        """Whether this server is steadily isolated."""
+        """Whether this server has been isolated for at least ``PATIENCE_S``."""
         return self._isolated.holds
 
     def has_lost(self, process: str) -> bool:
-        """Whether that server has not answered for some time."""
+        """Whether that server has not responded for at least ``PATIENCE_S``."""
         return process in self._lost and self._lost[process].holds and process not in self.responses
 
     def describe(self) -> consensus_pb2.ServerContacts:
-        """For the rounds of the other servers."""
+        """Returns this server's response to a poll: the servers that it has met, those that it cannot reach, and whether it is still
+        joining."""
         sight = self._pool.sight
         return consensus_pb2.ServerContacts(silent=self._lost.keys() - self.responses.keys(), met=sight.met, joining=sight.is_joining)
 
@@ -118,14 +123,14 @@ class Contacts:
             self._lost = {server.process: self._lost.get(server.process) or Steady() for server in asked}
             for process, lost in self._lost.items():
                 lost.take(began, clock(), found=process not in responses)
-            others = [server for server in self.others if server in asked]  # one that has just come was not asked
+            others = [server for server in self.others if server in asked]  # a server that has just registered was not polled
             self.reason = self._isolation(others, responses) if self._state.is_admitted else ""
             self._isolated.take(began, clock(), found=bool(self.reason))
             await asyncio.sleep(began + ROUND_S - clock())
 
     async def confirm(self, leads: Callable[[], bool]) -> None:
-        """Returns after a round that began after this call, and in which this server was not isolated. Raises ``NotLeader`` as soon as
-        ``leads`` is false. Calls return in their order."""
+        """Waits for a round that started after this call and in which this server was not isolated. Raises ``NotLeader`` as soon as
+        ``leads`` returns false. Concurrent calls return in the order in which they were made."""
         clock = asyncio.get_running_loop().time
         called_at = clock()
         async with self._confirming:
@@ -144,7 +149,8 @@ class Contacts:
         return isolation(self._state.id.store_id, others, responses, self._pool.sight)
 
     async def _round(self, servers: Collection[Server], is_enough: Callable[[Responses], bool] = lambda _: False) -> Responses:
-        """Asks gossip and all servers at once. With ``is_enough``, a server that hangs delays nothing."""
+        """Polls gossip and all servers concurrently. Returns early once ``is_enough`` accepts the responses, so that a hanging server
+        causes no delay."""
         responses: dict[str, consensus_pb2.ServerContacts] = {}
         if not servers:
             return responses
@@ -158,7 +164,8 @@ class Contacts:
         return responses
 
     async def _note_response(self, server: Server, responses: dict[str, consensus_pb2.ServerContacts]) -> None:
-        """A server before version 0.5 tells nothing of its contacts, so it complains of none."""
+        """Polls one server and stores its response. A server before version 0.5 sends no contacts, so it reports no server as
+        unreachable."""
         with contextlib.suppress(RostraError):
             status = await self._ask(PeerId(server.node_id, server.process), ROUND_S)
             if status.id.store_id == server.process:

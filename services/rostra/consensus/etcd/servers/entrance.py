@@ -1,6 +1,7 @@
-"""Keeps a server out of the log of another cluster (docs/design/etcd.md#one-prefix-one-cluster).
+"""Keeps a server from using the log of another cluster that has the same prefix in etcd (docs/design/etcd.md#one-prefix-one-cluster).
 
-The prefix is all that a new server knows of its log. So if the log has living servers, the new one must have met one of them in gossip.
+A new server knows only the prefix of its log. So if the log already has running servers, the new server must first have *met* one of them,
+that is, seen it in the same gossip pool.
 """
 
 from __future__ import annotations
@@ -15,17 +16,18 @@ from rostra.consensus.etcd.servers.contacts import Contacts
 from rostra.consensus.etcd.servers.pool import Pool
 
 STRANGE_S: Final = 10.0
-"""Two servers of one cluster need less to meet, once both have joined their pool."""
+"""How long to wait for a meeting in gossip. Two servers of the same cluster need less time, once both have joined their pool."""
 
 
 class Entrance:
-    """``own``: this server."""
+    """Decides whether this server (``own``) may use the log, and detects servers of another cluster."""
 
     def __init__(self, own: Server, pool: Pool, contacts: Contacts) -> None:
         self.stranger: Server | None = None
-        """A server of another cluster that uses this log. It stays after the end of its lease, unless this server is in the log too."""
+        """A server of another cluster that uses this log. It stays set after that server's lease expires, unless this server uses the log
+        too."""
         self.awaited: Server | None = None
-        """A server that this one has waited for in vain for ``STRANGE_S``, whatever the reason."""
+        """A server of the log that this one has still not met after ``STRANGE_S``, for whatever reason."""
         self._own = own
         self._pool = pool
         self._contacts = contacts
@@ -33,8 +35,11 @@ class Entrance:
         self._strange_since: dict[Server, float] = {}
 
     def has_met(self, servers: Iterable[Server]) -> bool:
-        """Whether one of them was in the pool of this server, or had this server's address in its own. After a restart without a data
-        directory, only the others remember that. Their memory does not count after ``rostra leave``."""
+        """Whether one of ``servers`` has been in this server's gossip pool, or has seen this server's address in its own pool.
+
+        After a restart without a data directory, only the other servers remember the meeting. Their report does not count after ``rostra
+        leave``.
+        """
         met = self._pool.sight.met
         responses = self._contacts.responses if self._pool.sight.stays_out is False else {}
         return any(
@@ -52,15 +57,15 @@ class Entrance:
         return self.has_met(others) if others else self.stranger is None
 
     async def changes_within(self, seconds: float) -> None:
-        """Returns when gossip has news of a server, or after that time."""
+        """Waits until gossip reports a change of a server, at most for ``seconds``."""
         self._pool.changed.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._pool.changed.wait()
 
     def look(self, *, is_inside: bool) -> None:
-        """Updates ``stranger`` and ``awaited``. A server that does not answer may be behind a partition, and one that is joining may be
-        slow. Neither is a stranger."""
+        """Updates ``stranger`` and ``awaited``. A server that does not respond may be partitioned, and one that is still joining may be
+        slow, so neither counts as a server of another cluster."""
         now, others, responses = asyncio.get_running_loop().time(), self._contacts.others, self._contacts.responses
         is_waiting = not is_inside and not self.is_open
         if not is_waiting:

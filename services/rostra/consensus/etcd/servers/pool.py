@@ -1,4 +1,5 @@
-"""What the gossip of this node shows of the other servers."""
+"""Tracks the other servers in this node's LAN gossip pool. The etcd backend uses this to detect partitions and servers of other
+clusters."""
 
 from __future__ import annotations
 
@@ -31,23 +32,23 @@ class Sight(Struct, frozen=True):
     """The LAN pool, as this node sees it."""
 
     alive: Collection[str] = ()
-    """The node IDs of the living servers."""
+    """The node IDs of the alive servers."""
     left: Collection[str] = ()
     """The node IDs of the servers that have left the pool. Such a server holds its lease until it has stopped."""
     met: Collection[str] = ()
     """The node IDs and the addresses of all servers that were in the pool, also of failed ones."""
     is_deaf: bool = False
-    """No member answers the probes of this node. So it will soon take all of them for failed."""
+    """Whether no member responds to this node's probes, so that it will soon consider all of them failed."""
     has_most: bool = False
-    """More members are alive than failed."""
+    """Whether more members are alive than failed."""
     is_joining: bool = False
-    """This node has addresses to join, and none has answered yet."""
+    """Whether this node has addresses to join, and none of them has responded yet."""
     stays_out: bool | None = None
-    """Whether this node stays out after ``rostra leave``; None until gossip has responded."""
+    """Whether this node stays out of the pool after ``rostra leave``; None until gossip has responded."""
 
 
 class Pool:
-    """Follows gossip while ``run`` is running. While gossip does not answer, what it showed last stays."""
+    """Follows gossip while ``run`` is running. While gossip is unavailable, the last known state is kept."""
 
     def __init__(self, gossip: Gossip, datacenter: str, rng: random.Random, *, has_addresses: bool) -> None:
         self.changed = asyncio.Event()
@@ -60,7 +61,7 @@ class Pool:
         self._servers: dict[str, Member] = {}
 
     async def refresh(self, timeout_s: float) -> None:
-        """Asks gossip for the part of ``sight`` that is in no event."""
+        """Queries gossip for the fields of ``sight`` that member events do not carry."""
         with contextlib.suppress(RostraError):
             status = await self._gossip.get_status(timeout_s)
             if (pool := status.pools.get(LAN)) is not None:
@@ -100,5 +101,6 @@ class Pool:
         self.changed.set()
 
     def _counts(self, member: Member) -> bool:
-        """A member that is known only from the catalog may be of any cluster that has written to this log."""
+        """Whether the member is a server of this datacenter that gossip itself has seen. A member that is known only from the catalog may
+        belong to any cluster that has written to this log."""
         return is_server(member.tags, self._datacenter) and not member.is_recalled
