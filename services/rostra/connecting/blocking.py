@@ -1,4 +1,7 @@
-"""Races the addresses of a name without an event loop. Every command imports this module, so it imports nothing slow."""
+"""Opens a TCP connection to a host name without an event loop, by trying its addresses in parallel (Happy Eyeballs, RFC 8305).
+
+Every command imports this module, so it imports nothing slow.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +16,8 @@ from rostra.connecting.rules import NEXT_ADDRESS_S, in_order, reported
 
 
 def open_socket(host: str, port: int, timeout_s: float | None) -> socket.socket:
-    """As ``socket.create_connection``, but a silent address does not hold up the others. ``timeout_s`` limits all attempts together,
-    and then each operation of the socket."""
+    """Connects like ``socket.create_connection``, but an unresponsive address does not delay the others. ``timeout_s`` limits all attempts
+    together, and then each operation of the socket."""
     # As bytes, a host is not put through IDNA, whose tables take 2 ms to import.
     addresses = in_order(socket.getaddrinfo(host.encode() if host.isascii() else host, None, type=socket.SOCK_STREAM))
     with selectors.DefaultSelector() as attempts:

@@ -1,4 +1,5 @@
-"""The order and the pace of connection attempts, and which failure is reported. Pure."""
+"""The rules of Happy Eyeballs (RFC 8305) that ``streams`` and ``blocking`` share: the order and timing of connection attempts, and which
+failure is reported. No I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ _UNUSABLE = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.ENETUNREACH)
 
 
 def in_order(found: Iterable[tuple[Any, ...]]) -> list[str]:
-    """Returns each address in a result of ``getaddrinfo`` once. IPv6 and IPv4 alternate, beginning with the family of the first address,
+    """Returns each address in a result of ``getaddrinfo`` once. IPv6 and IPv4 alternate, starting with the family of the first address,
     so that a broken family costs only one delay (RFC 8305, section 4)."""
     families: dict[int, list[str]] = {}
     for family, *_, endpoint in found:

@@ -1,4 +1,5 @@
-"""Races the addresses of a name with asyncio. The caller sets the time limit."""
+"""Opens a TCP connection to a host name with asyncio, by trying its addresses in parallel (Happy Eyeballs, RFC 8305). The caller sets the
+timeout."""
 
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 async def open_streams(host: str, port: int, **options: Any) -> Streams:
-    """As ``asyncio.open_connection``, but a silent address does not hold up the others."""
+    """Connects like ``asyncio.open_connection``, but an unresponsive address does not delay the others."""
     if options.get("ssl"):
         options.setdefault("server_hostname", host)
     return await race(await _addresses(host), lambda address: asyncio.open_connection(address, port, **options))
@@ -25,7 +26,8 @@ async def open_streams(host: str, port: int, **options: Any) -> Streams:
 
 async def race(addresses: Sequence[str], connect: Callable[[str], Awaitable[Streams]], failure: type[Exception] = OSError) -> Streams:
     """Returns the first connection that succeeds, and closes the others. Raises a ``failure`` when all addresses have failed with one.
-    Any other error is raised at once. So is an ``SSLError``: a silent address must not turn a wrong certificate into a timeout."""
+    Any other error is raised immediately. So is an ``SSLError``, because an unresponsive address must not turn a wrong certificate into a
+    timeout."""
     if len(addresses) == 1:
         return _kept_alive(await connect(addresses[0]))
     waiting = list(reversed(addresses))
@@ -51,18 +53,19 @@ async def race(addresses: Sequence[str], connect: Callable[[str], Awaitable[Stre
 
 
 def write_if_open(writer: asyncio.StreamWriter, data: bytes) -> None:
-    """Drops the data if the connection is lost, where uvloop would raise ``RuntimeError``. The next read or drain reports the loss."""
+    """Writes the data, or drops it if the connection is lost, in which case uvloop would raise ``RuntimeError``. The next read or drain
+    reports the loss."""
     if not writer.transport.is_closing():
         writer.write(data)
 
 
 async def hang_up(writer: asyncio.StreamWriter) -> None:
-    """Closes the connection without waiting for the peer. TLS is ended properly first, because servers log an error otherwise."""
+    """Closes the connection without waiting for the peer. TLS is shut down properly first, because servers log an error otherwise."""
     transport = writer.transport
     try:
         if not transport.is_closing() and transport.get_extra_info("ssl_object") is not None:
             transport.close()
-            await asyncio.sleep(0)  # uvloop sends at the end of a turn
+            await asyncio.sleep(0)  # uvloop sends at the end of a loop iteration
     finally:
         with contextlib.suppress(AttributeError):  # asyncio of Python 3.11.2, if a TLS transport was closed twice
             transport.abort()
