@@ -1,4 +1,4 @@
-"""DNS over UDP. A response leaves from the address that the question was sent to.
+"""Serves DNS over UDP. Each response is sent from the address that received the query.
 
 This is a plain socket, not asyncio's datagram endpoint. It is as fast (measured). And a socket that is bound to all addresses can respond
 from the right one, which clients require (RFC 2181 section 4.1).
@@ -19,10 +19,10 @@ from rostra.dns.rate_limit import Ruling
 from rostra.dns.responder import Responder
 
 BURST: Final = 64
-"""Datagrams read in one turn of the event loop, so that other tasks get their turn during a flood."""
+"""Datagrams read in one iteration of the event loop, so that other tasks can run during a flood."""
 MAX_QUESTION: Final = 4096
-"""Bytes read of a datagram. No real question is longer; the response to a longer one is FORMERR, because its end is missing. A buffer of
-64 KiB would cost 2 µs for each datagram."""
+"""The most bytes that are read from a datagram. No real query is longer; a longer one is truncated, and so gets FORMERR. A buffer of 64 KiB
+would cost 2 µs for each datagram."""
 _BUFFER_BYTES: Final = 4 << 20
 _WILDCARDS: Final = ("0.0.0.0", "::")  # noqa: S104 - recognised here, not chosen
 _ANCILLARY: Final = socket.CMSG_SPACE(20)
@@ -32,14 +32,14 @@ Ancillary = list[tuple[int, int, bytes]]
 
 
 class DatagramListener:
-    """One UDP socket. Answers questions until ``close``."""
+    """One UDP socket. Serves queries until ``close``."""
 
     def __init__(self, responder: Responder, udp: socket.socket) -> None:
         self._responder = responder
         self._socket = udp
         self._loop = asyncio.get_running_loop()
         self._crowded = False
-        """Whether the last read found several messages. The next message then does not count as alone either."""
+        """Whether the last read found several messages. If so, responses reuse cached record orders instead of shuffling each time."""
         self._responses: list[tuple[bytes, Address, Ancillary | None]] = []
         udp.setblocking(False)
         with contextlib.suppress(OSError):
@@ -75,7 +75,7 @@ class DatagramListener:
         self._send_all()
 
     def _take(self, message: bytes, client: Address, source: Ancillary | None) -> bytes | None:
-        """Returns the response, if one is due now."""
+        """Handles one query, and returns the response if it is ready now."""
         responder = self._responder
         if responder.rate_limit is not None and (ruling := responder.rate_limit.rule(client[0], self._loop.time())) is not Ruling.ANSWER:
             metrics.RATE_LIMITED.inc()
@@ -87,21 +87,22 @@ class DatagramListener:
         return None
 
     def _send_soon(self, client: Address, source: Ancillary | None, response: bytes | None) -> None:
-        """Sends a deferred response together with the others of this turn: one message of a server answers many questions."""
+        """Queues a deferred response, to be sent with the others of this loop iteration. One message from a server often completes many
+        queries."""
         if response is not None:
             if not self._responses:
                 self._loop.call_soon(self._send_all)
             self._responses.append((response, client, source))
 
     def _send_all(self) -> None:
-        """Sending can wake a local client, which then displaces this process from the CPU and its caches. So the responses leave
-        after the last question is answered."""
+        """Sends the queued responses. They are held until all received queries are handled, because sending can wake a local client, which
+        then displaces this process from the CPU and its caches."""
         responses, self._responses = self._responses, []
         for response, client, source in responses:
             self._send(response, client, source)
 
     def _send(self, response: bytes, client: Address, source: Ancillary | None) -> None:
-        """Sends a response. If the socket buffer is full, the response is lost, as it can be on the network; the client asks again."""
+        """Sends a response. If the socket buffer is full, the response is lost, as it can be on the network; the client retries."""
         try:
             if source is None:
                 self._socket.sendto(response, client)
@@ -119,8 +120,9 @@ def _ask_for_destination(udp: socket.socket) -> None:
 
 
 def _as_source(level: int, kind: int, data: bytes) -> tuple[int, int, bytes]:
-    """Turns the control message of a question into that of its response. For IPv4 (struct in_pktinfo: interface, local address,
-    destination) the interface is cleared, and the route decides it. For IPv6 it stays: a link-local address needs its interface."""
+    """Converts the control message of a query into the one that sets the response's source address. For IPv4 (struct in_pktinfo: interface,
+    local address, destination) the interface is cleared, and the route decides it. For IPv6 it stays: a link-local address needs its
+    interface."""
     if level == socket.IPPROTO_IP:
         return level, kind, bytes(4) + data[PKTINFO_LOCAL_ADDRESS] + bytes(4)
     return level, kind, data

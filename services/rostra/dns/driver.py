@@ -24,7 +24,7 @@ log = logging.getLogger("rostra.dns")
 _HANDSHAKE_TIMEOUT_S: Final = 5.0
 _ANY_PORT_TRIES: Final = 16
 HAND_OVER_S: Final = 3.0
-"""Time for the last answers of a process whose ports another one serves."""
+"""How long this process keeps serving its open queries and connections after another process has taken over the ports."""
 _LOOK_S: Final = 0.1
 
 
@@ -46,9 +46,11 @@ class Driver:
         self._taken = TakenPorts()
 
     async def start(self) -> None:
-        """Opens all sockets. If a port is taken, raises ``RostraError`` with its address and port, and leaves no socket open. A port that
-        no setting asks for may be taken: it opens once it is free. If another process answers there, this one does only after
-        ``serve``."""
+        """Opens all sockets. If a required port is in use, raises ``RostraError`` with its address and port, and leaves no socket open.
+
+        A default port that no setting names is optional: if it is in use, it is opened once it becomes free. If the ports are shared with
+        another running process, this one receives queries only after ``serve`` is called.
+        """
         try:
             for address in self._responder.settings.addresses:
                 if address.startswith(UNIX):
@@ -62,7 +64,7 @@ class Driver:
             self.serve()
 
     def serve(self) -> None:
-        """Begins to take questions, unless it has."""
+        """Starts to receive queries on all open sockets that are not being served yet."""
         self._is_serving = True
         while self._unserved:
             opened, tls = self._unserved.pop(0)
@@ -72,7 +74,7 @@ class Driver:
                 self._servers.append(Acceptor("dns", opened, self._connect, tls=tls, handshake_timeout_s=_HANDSHAKE_TIMEOUT_S))
 
     async def hand_over(self) -> None:
-        """If another process serves the ports, leaves new questions to it, and answers those that this one has taken."""
+        """If another process shares the ports, stops receiving queries and finishes those that are in progress."""
         if not self._ports.is_shared():
             return
         await self._taken.close()
@@ -133,7 +135,7 @@ class Driver:
             self.serve()
 
     def _add(self, opened: socket.socket, listener: str, tls: ssl.SSLContext | None = None) -> None:
-        """Adds a socket, and the one for IPv6 that ``0.0.0.0`` implies."""
+        """Adds a socket. For ``0.0.0.0``, also adds the matching IPv6 socket."""
         settings, (address, port) = self._responder.settings, opened.getsockname()[:2]
         self._unserved.append((opened, tls))
         if address != ALL_IPV4:
@@ -153,7 +155,7 @@ class Driver:
 
 
 def bind_both(address: str, port: int, *, reuse_port: bool = False, ports: Ports = OWN_PORTS) -> tuple[socket.socket, socket.socket]:
-    """Binds a UDP and a TCP socket to the same port. Port 0: any port that is free for both."""
+    """Binds a UDP and a TCP socket to the same port. Port 0 selects any port that is free for both."""
     for _ in range(_ANY_PORT_TRIES):
         udp = ports.port("DNS port", address, port, socket.SOCK_DGRAM, reuse_port=reuse_port)
         try:

@@ -1,4 +1,8 @@
-"""Reads the views for ``explanations``: those that the answers use, and those that the caller may see."""
+"""Explains for each instance of a service whether DNS answers contain it, and if not, why.
+
+This module reads the views, and ``explanations`` decides. Two views are needed: the one that DNS uses, read with the agent's DNS token, and
+the one that the caller's token may see.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +29,8 @@ InstanceName: TypeAlias = tuple[str, str]
 
 
 class Explained(Struct, frozen=True):
-    """The explanations of a service. ``name`` is its DNS name; empty: it has none. ``answered`` counts the instances that answers can
-    contain, whatever was asked for."""
+    """The explanations for the instances of a service. ``name`` is its DNS name, or empty if it has none. ``answered`` counts all instances
+    that answers can contain, not only the requested ones."""
 
     explanations: Sequence[tuple[InstanceName, Explanation]] = ()
     name: str = ""
@@ -38,7 +42,7 @@ _NOTHING: Final = Explained()
 
 
 class DatacenterReaders(Protocol):
-    """The other datacenters."""
+    """Access to the views of the other datacenters."""
 
     def knows(self, datacenter: str) -> bool:
         """Whether the datacenter of that name can be reached."""
@@ -50,13 +54,13 @@ class DatacenterReaders(Protocol):
 
 
 class Readers(Struct, frozen=True):
-    """The views of this datacenter, and of the others if there is a way to them."""
+    """The readers for the views of this datacenter and, if they can be reached, of the other datacenters."""
 
     here: Reader
     elsewhere: DatacenterReaders | None = None
 
     def of(self, datacenter: str) -> Reader:
-        """Returns the reader for a datacenter; empty: this one. Raises ``NoPath``."""
+        """Returns the reader for a datacenter, or for this one if the name is empty. Raises ``NoPath``."""
         if not datacenter:
             return self.here
         if self.elsewhere is None:
@@ -65,8 +69,11 @@ class Readers(Struct, frozen=True):
 
 
 class Explainer:
-    """Explains the instances that the caller may see. ``responder`` answers questions about this datacenter, ``responder_for`` returns the
-    responder of another one. Answers read ``for_answers``; ``for_callers`` reads with the permissions of the caller."""
+    """Explains the instances that the caller may see.
+
+    ``responder`` serves this datacenter, and ``responder_for`` returns the responder of another one. ``for_answers`` reads the views that
+    DNS answers use, and ``for_callers`` reads with the permissions of the caller.
+    """
 
     def __init__(self, responder: Responder, responder_for: Callable[[str], Responder], for_answers: Readers, for_callers: Readers) -> None:
         self._responder = responder
@@ -74,7 +81,8 @@ class Explainer:
         self._for_answers = for_answers
         self._for_callers = for_callers
         self._turn = asyncio.Lock()
-        """For one explanation at a time. A page of the web console asks for up to 50, and each uses a slice of every turn of the loop."""
+        """Allows one explanation at a time. A page of the web console requests up to 50, and each would take time in every iteration of the
+        event loop."""
 
     async def explain(self, service: str, instances: Sequence[InstanceName] = (), datacenter: str = "") -> Explained:
         """Explains ``instances``, or all of them. An instance that does not exist here is missing in the result. Raises ``RostraError`` if
@@ -107,7 +115,8 @@ class Explainer:
 
 
 async def _read(reader: Reader, *topics: Topic, settings: DnsSettings) -> Sequence[View]:
-    """Returns the views, as fresh as the leader if there is one: callers ask because of a change that they have just seen."""
+    """Returns the views, as fresh as the leader if there is one, because callers usually want to understand a change that they have just
+    seen."""
     if reader.contact.known_leader:
         with suppress(Unavailable, Timeout, Busy):
             return (await reader.read(topics, Consistency.DEFAULT, timeout_s=settings.view_timeout_s)).views

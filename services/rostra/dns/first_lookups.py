@@ -1,6 +1,7 @@
 """Makes the first lookups of a preloaded name reflect every acknowledged write (docs/design/dns.md#preloading).
 
-The response to a write can overtake its delta. Without preloading, these lookups would be queries to the catalog; here they need a barrier.
+Without preloading, the first lookups of a name are sent to the catalog, and so are fresh. A preloaded name is served from a view, and a
+client may get the response to a write before the change reaches that view. So these first lookups wait for a read barrier.
 """
 
 from __future__ import annotations
@@ -19,9 +20,10 @@ from rostra.views.reader import BarrierReader
 from rostra.views.subscriptions.table import QUESTIONS
 
 FRESH_LOOKUPS: Final = QUESTIONS + 1
-"""As many as the catalog would answer: the one-time queries, and the subscription."""
+"""The number of lookups that would go to the catalog without preloading: the one-shot reads, and the one that starts a subscription."""
 MAX_NAMES: Final = 65_536
-"""Further names stay new. A node list that is not preloaded also answers for names that do not exist."""
+"""The most names that are counted. Further names always count as new. The limit is needed because a node list that is not preloaded also
+serves lookups of names that do not exist."""
 
 
 class _Lookups(Struct, gc=False):
@@ -30,7 +32,8 @@ class _Lookups(Struct, gc=False):
 
 
 class FirstLookups:
-    """Counts the lookups of each name that has a view. A name is new again once it has been idle for as long as a view would last."""
+    """Counts the lookups of each name that has a view. A name counts as new again once it has been idle for as long as an unused view is
+    kept."""
 
     def __init__(self, reader: BarrierReader) -> None:
         self._reader = reader
@@ -39,7 +42,7 @@ class FirstLookups:
         """The last barrier that was not reached in time. No lookup waits while it is pending."""
 
     def is_popular(self, topic: Topic, now: float) -> bool:
-        """Whether the name has had its first lookups. If so, this one keeps it popular."""
+        """Whether the name has had its first lookups. If so, resets its idle time."""
         lookups = self._lookups.get(topic)
         if lookups is None or lookups.count < FRESH_LOOKUPS or now - lookups.last_at >= DEFAULT_LIMITS.idle_s:
             return False
@@ -60,7 +63,7 @@ class FirstLookups:
         self._lookups = {topic: each for topic, each in self._lookups.items() if now - each.last_at < DEFAULT_LIMITS.idle_s}
 
     def must_wait(self) -> bool:
-        """Whether the views may lack a write, and a catalog can be expected to deliver it."""
+        """Whether a first lookup must wait for a barrier: the views may be missing a write, and a catalog can be expected to deliver it."""
         if self._reader.barrier_at_once(Consistency.DEFAULT, 1) is not None:
             return False
         return self._reader.contact.known_leader and (self._overdue is None or self._overdue.done())

@@ -1,4 +1,8 @@
-"""Decides whether the current views may answer a question, and when views may have changed."""
+"""Tracks whether the DNS role's views are fresh enough to serve queries without waiting, and when cached responses must be revalidated.
+
+An *epoch* is a period in which no view has changed, so that a cached response needs no validation. The *contact* is the server's heartbeat,
+which says how recently it has heard from the leader.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +15,16 @@ from rostra.dns.core.settings import DnsSettings
 from rostra.views.reader import Reader
 
 EPOCH_S: Final = 1.0
-"""Longest time that an epoch lasts. After it the cached responses read their views again, which marks these views as in use, and the
-contact to the leader is checked again."""
+"""The longest duration of an epoch. After it, cached responses read their views again, which marks these views as in use, and the contact
+with the leader is checked again."""
 
 
 class Freshness:
-    """``caught_up``: the catalog behind the views was once as fresh as the leader, so that a name without an entry does not exist.
-    ``cut_off``: no leader is known. ``epoch`` gets a new number whenever a view may have changed."""
+    """The freshness of the views.
+
+    ``caught_up`` is true once the catalog behind the views has been as fresh as the leader, so that a name without an entry really does not
+    exist. ``cut_off`` is true while no leader is known. ``epoch`` increases whenever a view may have changed.
+    """
 
     def __init__(self, reader: Reader, clock: Callable[[], float]) -> None:
         self.caught_up = False
@@ -27,7 +34,7 @@ class Freshness:
         self.turn = 0
         """Counts the calls of ``update``."""
         self.now = clock()
-        """The time of the last one."""
+        """The time of the last ``update``."""
         self._reader = reader
         self._clock = clock
         self._changes = -1
@@ -44,7 +51,7 @@ class Freshness:
         self._renew_at = 0.0
 
     def update(self) -> None:
-        """Updates all fields. Call it before answering messages; the fields are then valid until the next await."""
+        """Updates all fields. Call it before handling messages; the fields are then valid until the next await."""
         self.turn += 1
         changes = self._reader.changes
         self.now = now = self._clock()
@@ -58,11 +65,11 @@ class Freshness:
         self.may_be_stale = settings.allow_stale and self.is_young(contact)
 
     def is_young(self, contact: Contact) -> bool:
-        """Whether the last contact is within ``max_stale``."""
+        """Whether the server's last contact with the leader is within ``max_stale``."""
         limit_s = self._settings.max_stale_s
         return limit_s >= TEN_YEARS_S or contact.last_contact_ms <= limit_s * 1000
 
     @property
     def answers_at_once(self) -> bool:
-        """Whether the views may answer as they are."""
+        """Whether queries may be served from the views as they are, without waiting for the leader."""
         return self.caught_up and self.may_be_stale

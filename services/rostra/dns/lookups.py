@@ -1,4 +1,4 @@
-"""Parses and resolves a name that a person has typed, by the same code as a query at the port."""
+"""Parses and resolves a DNS name for ``rostra explain``, with the same code that serves queries on the DNS port."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Lookups(DnsLookups):
                 return DnsName("outside" if form is None else "other", datacenter=datacenter)
 
     async def resolve(self, name: str) -> DnsResult:
-        """Tries one type after the other, until the name has a record or an error."""
+        """Tries A, AAAA and SRV in turn, until a query returns a record or an error."""
         if not (labels := _labels(name)):
             return DnsResult("FORMERR")
         for qtype in (RRType.A, RRType.AAAA, RRType.SRV):
@@ -62,7 +62,7 @@ class Lookups(DnsLookups):
 
 
 def _labels(name: str) -> tuple[bytes, ...]:
-    """Returns the labels in lower case; none if no query can have this name."""
+    """Returns the labels in lower case, or an empty tuple if no query can have this name."""
     try:
         labels = tuple(label.lower() for label in split_name(name))
     except UnicodeError:

@@ -1,4 +1,4 @@
-"""Metrics of the DNS role. Answers are counted in plain lists, which a collector reads, because that costs least."""
+"""Metrics of the DNS role. Responses are counted in plain lists that a collector reads, because that is the cheapest way."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from prometheus_client.registry import Collector
 from rostra.dns.core.wire import Rcode, Transport
 
 ANSWERS: Final[dict[Transport, list[int]]] = {transport: [0] * 16 for transport in Transport}
-"""Answers by transport and by response code, the low half of the fourth byte of an answer."""
+"""Response counts by transport and by response code, which is the low half of the fourth byte of a response."""
 
 DROPPED: Final = Counter("rostra_dns_dropped_total", "Messages that got no response, by reason", ("reason",))
 ERRORS: Final = Counter("rostra_dns_errors_total", "Queries that failed because of an internal error")
@@ -33,7 +33,7 @@ def _answers() -> CounterMetricFamily:
 
 
 ANSWERED: Final = _answers()
-"""The metric of the collector below, without values: for the generated reference."""
+"""The collector's metric without values, from which the metrics reference is generated."""
 
 
 class _Answers(Collector):

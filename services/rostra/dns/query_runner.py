@@ -1,4 +1,4 @@
-"""Executes the prepared queries that questions ask for."""
+"""Executes prepared queries for DNS lookups of ``NAME.query``."""
 
 from __future__ import annotations
 
@@ -16,24 +16,28 @@ from rostra.dns.core.settings import DnsSettings
 from rostra.errors import BadRequest, NotFound, RostraError, Timeout
 
 TIMEOUT_S: Final = 4.0
-"""Resolvers wait 5 s."""
+"""Shorter than the 5 s for which resolvers wait."""
 EXECUTION_S: Final = 3.5
-"""The servers stop asking other datacenters when this time is over. One that does not answer takes a second."""
+"""After this time, the servers stop trying other datacenters. Each datacenter that does not respond takes a second."""
 
 
 class QueryRunner:
-    """Executes queries. Questions of one client that wait for the same query share an execution, if answers may be stale."""
+    """Executes prepared queries. If stale answers are allowed, concurrent lookups of the same query by the same client share one
+    execution."""
 
     def __init__(self, queries: QueryClient, node: str, token: Callable[[], str] = lambda: "") -> None:
-        """``node`` is that of the agent. ``token`` returns the token that questions act for."""
+        """``node`` is the agent's node name. ``token`` returns the ACL token that DNS uses."""
         self._queries = queries
         self._node = node
         self._token = token
         self._running: dict[tuple[str, str, str], asyncio.Future[FoundQuery | None]] = {}
 
     async def run(self, query: str, client: str, settings: DnsSettings, *, may_be_stale: bool) -> FoundQuery | None:
-        """Returns what a query of the settings' datacenter found; None if there is no such query. ``client`` is the address that asks.
-        Without ``may_be_stale``, the catalog is as fresh as its leader. Raises ``RostraError``."""
+        """Executes a prepared query in the datacenter of ``settings``, and returns its result, or None if there is no such query.
+
+        ``client`` is the address of the DNS client. Unless ``may_be_stale`` is set, the result is as fresh as the leader. Raises
+        ``RostraError``.
+        """
         key = (settings.datacenter, query, client)
         running = self._running.get(key) if may_be_stale else None
         if running is not None:
@@ -43,15 +47,15 @@ class QueryRunner:
         return await self._lead(key, may_be_stale)
 
     async def _lead(self, key: tuple[str, str, str], may_be_stale: bool) -> FoundQuery | None:
-        """Executes the query, also for the questions that come until it is done."""
+        """Executes the query, and shares the result with the lookups that arrive meanwhile."""
         shared = self._running[key] = asyncio.get_running_loop().create_future()
         try:
-            await asyncio.sleep(0)  # a catalog in this process may answer without waiting: first take the questions that came together
+            await asyncio.sleep(0)  # an in-process catalog may return without yielding, so first let simultaneous lookups join
             found = await self._execute(*key, may_be_stale)
             shared.set_result(found)
         except RostraError as error:
             shared.set_exception(error)
-            shared.exception()  # nobody may wait for it
+            shared.exception()  # marks the exception as retrieved, in case no other lookup is waiting
             raise
         finally:
             shared.cancel()  # without effect if it is done

@@ -1,7 +1,8 @@
-"""Limits the response rate by source network, so that questions with a forged source address cannot flood the real owner of that address.
+"""Limits the response rate by source network, so that queries with a forged source address cannot flood the real owner of that address.
 
-Each /24 (IPv6: /56) has a token bucket that holds the answers of one second. Half of the questions that exceed it are dropped; the other
-half get an empty response with TC. A real client in that network then asks again over TCP, where a source cannot be forged.
+Each /24 (IPv6: /56) has a token bucket that holds one second's worth of responses. Half of the queries that exceed it are dropped; the
+other half get an empty response with the truncation flag (TC). A real client in that network then retries over TCP, where the source cannot
+be forged.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ MAX_NETWORKS: Final = 65_536
 
 
 class Ruling(enum.Enum):
-    """What to do with a question. SLIP: send an empty response with TC."""
+    """What to do with a query. ``SLIP`` means to send an empty response with TC."""
 
     ANSWER = "answer"
     SLIP = "slip"

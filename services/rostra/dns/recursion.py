@@ -1,4 +1,4 @@
-"""Interface of the responder to a recursor, and its implementation without recursors."""
+"""The interface through which the DNS responder forwards names to upstream resolvers (recursors), and a null implementation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Forwards questions for names outside of our domains to the configured recursors. This module never recurses itself.
+"""Forwards queries for names outside of our domains to the configured recursors. This module never recurses itself.
 
 It is off without ``recursors``, and for clients outside of ``allow_recursion``, so that an agent on a public address is not an open
 resolver. It is imported only if there are recursors, because dnspython takes 14 MiB.
@@ -62,7 +62,7 @@ class Recursor:
         self._networks = [ip_network(network) for network in settings.allow_recursion]
         self._allowed: dict[str, bool] = {}
         self._without_edns: dict[Server, float] = {}
-        """Servers that answer only without EDNS, and until when no question with EDNS is tried."""
+        """The servers that respond only to queries without EDNS, each with the time until which EDNS is not tried."""
 
     def serves(self, client: str) -> bool:
         """Whether the client at the address ``client`` may use the recursors."""
@@ -77,7 +77,7 @@ class Recursor:
 
     async def complete(self, outside: OutsideName, shares: Shares) -> Answer:
         """Returns the records that are already known, then the answer of the first recursor that responds. A negative answer counts too.
-        Skips a recursor that has its share of the waiting questions."""
+        Skips a recursor for which too many queries are already waiting."""
         for server in self._shuffled():
             with (
                 contextlib.suppress(Busy, dns.exception.DNSException, OSError, EOFError),
@@ -89,8 +89,8 @@ class Recursor:
         return _failed(outside, "no recursor answered")
 
     async def _ask(self, server: Server, outside: OutsideName) -> dns.message.Message:
-        """Returns the response of ``server``. A truncated response is asked again over TCP, unless the client accepts no more than
-        ``UDP_SIZE``. If that fails, the truncated response with TC is returned."""
+        """Returns the response of ``server``. After a truncated response, the query is retried over TCP, unless the client accepts no more
+        than ``UDP_SIZE``. If that fails, the truncated response with TC is returned."""
         query, response = await self._ask_over_udp(server, outside)
         if response.flags & dns.flags.TC and outside.size > UDP_SIZE:
             host, port = server
@@ -124,9 +124,12 @@ class Recursor:
         return plain, response
 
     def _tries_edns(self, server: Server, outside: OutsideName, now: float) -> bool:
-        """Whether to try EDNS first: if the client uses EDNS or accepts long responses, unless the server is known not to support it. A
-        question for signatures (DO) always tries: without EDNS there are none, and a lost datagram may have been the cause of the
-        silence."""
+        """Whether to try EDNS first. That is the case if the client uses EDNS or accepts long responses, unless the server is known not to
+        support it.
+
+        A query for DNSSEC signatures (the DO bit) always tries EDNS. Signatures require it, and the server's earlier silence may have been
+        only a lost datagram.
+        """
         edns = outside.request.edns
         if edns is not None and edns.dnssec_ok:
             return True
@@ -139,8 +142,8 @@ class Recursor:
 
 
 def _query(outside: OutsideName, *, size: int) -> dns.message.Message:
-    """Returns the client's question as a query, with the client's flags (RFC 5625 section 4.1). ``size`` is the EDNS payload size; 0:
-    without EDNS."""
+    """Returns the client's question as a query, with the client's flags (RFC 5625 section 4.1). ``size`` is the EDNS payload size, or 0 for
+    no EDNS."""
     request = outside.request
     name = dns.name.Name((*outside.labels, b""))
     wants_signatures = bool(size and request.edns and request.edns.dnssec_ok)
@@ -168,7 +171,7 @@ def _failed(outside: OutsideName, text: str) -> Answer:
 
 
 def _merged(outside: OutsideName, response: dns.message.Message) -> Answer:
-    """Joins our CNAMEs, if there are any, and the recursor's sections. The answer is authoritative only if it begins with our records."""
+    """Joins our CNAMEs, if there are any, and the recursor's sections. The answer is authoritative only if it starts with our records."""
     return Answer(
         Rcode(response.rcode()),
         authoritative=bool(outside.answer.answer),

@@ -1,4 +1,5 @@
-"""Remembers which messages belong to another datacenter, so that a repeated one reaches that datacenter's cache without being parsed."""
+"""Remembers which DNS queries are for another datacenter, so that a repeated query reaches that datacenter's response cache without being
+parsed."""
 
 from __future__ import annotations
 
@@ -20,15 +21,15 @@ class RemoteDatacenter(Struct, Generic[R]):
     name: str
     responder: R | None = None
     turn: int = -1
-    """The ``Freshness.turn`` in which ``responder`` is valid."""
+    """The value of ``Freshness.turn`` when ``responder`` was looked up. The responder is valid until that value changes."""
 
 
 class RemoteQuestions(Generic[R]):
-    """``responder_for`` returns the up-to-date responder of a datacenter, or raises ``NoPath``."""
+    """Maps queries to their datacenters. ``responder_for`` returns the up-to-date responder of a datacenter, or raises ``NoPath``."""
 
     def __init__(self, responder_for: Callable[[str], R | None]) -> None:
         self.by_message: dict[bytes, RemoteDatacenter[R]] = {}
-        """By the message without its ID."""
+        """The datacenter of each query, keyed by the message without its ID."""
         self._by_name: dict[str, RemoteDatacenter[R]] = {}
         self._responder_for = responder_for
 

@@ -1,5 +1,11 @@
-"""Answers the messages of every transport: at once if this process has the records that the answer needs, or when a server has sent them.
-All other answers wait in a task of the role."""
+"""Produces the response to each DNS query, for every transport.
+
+The I/O-free ``Core`` returns either the response or what it still needs: views, a prepared query, a recursor or another datacenter. This
+module fetches that and calls the core again.
+
+A query is served synchronously if this process has the records. If it needs only the records of one name, it is served from a callback when
+a server has sent them. All other queries wait in a task.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +44,8 @@ from rostra.views.view import View
 
 REPORT_INTERVAL_S: Final = 60.0
 MAX_ROUNDS: Final = 32
-"""How often an answer may turn out to need more views. Each alias in a chain can need one more, and each target of an SRV record."""
+"""The most times that one query may fetch further data. Each alias in a chain can need another view, as can each target of an SRV
+record."""
 
 MAX_REPORTED: Final = 4096
 """Maximum number of unusable addresses that are logged."""
@@ -47,7 +54,7 @@ Needed: TypeAlias = MissingView | MissingQuery | OutsideName | OtherDatacenter |
 """What has to happen before there is a response."""
 
 Send: TypeAlias = Callable[[bytes | None], None]
-"""Takes the response to a deferred message; None if no response is due."""
+"""Sends the response to a deferred query. The argument is None if no response is due."""
 
 _TOO_OLD: Final = "no server answers, and the last answer is older than max_stale"
 _TOO_FAST: Final = "the catalog changes faster than it can be read"
@@ -56,7 +63,7 @@ _log = logging.getLogger("rostra.dns")
 
 
 class _Waiting(Struct, frozen=True):
-    """A deferred message."""
+    """A query that is waiting for data."""
 
     needed: Needed
     message: bytes
@@ -66,7 +73,8 @@ class _Waiting(Struct, frozen=True):
 
 
 class Responder:
-    """Answers messages. The role sets ``tasks`` while it runs; without it, a message that cannot be answered at once is dropped."""
+    """Serves the queries for one datacenter. The role sets ``tasks`` while it runs; without it, a query that would have to wait is
+    dropped."""
 
     def __init__(
         self,
@@ -79,8 +87,8 @@ class Responder:
         first_lookups: FirstLookups | None = None,
     ) -> None:
         """``responder_for`` returns the responder of another datacenter, or raises ``NoPath``. Without ``queries``, names of prepared
-        queries do not exist. The responder of another datacenter gets that of the agent's own as ``home``. Only a responder whose views
-        are preloaded has ``first_lookups``."""
+        queries do not exist. If this responder serves another datacenter, ``home`` is the responder of the agent's own datacenter.
+        ``first_lookups`` is given only if the views are preloaded."""
         self.first_lookups = first_lookups
         self._home = home
         self._shares: Shares = Shares() if home is None else home._shares
@@ -110,13 +118,15 @@ class Responder:
         self.freshness.configure(self.settings)
 
     def prefer_near(self, distance: Distance | None) -> None:
-        """Takes new distances. They are used if ``nearest_first`` is set."""
+        """Sets the distances to other nodes. They are used if ``nearest_first`` is set."""
         self._distance = distance
         self.core.prefer_near(distance if self.core.settings.nearest_first else None)
 
     def try_answer(self, message: bytes, transport: Transport, client: str, *, alone: bool = True) -> Outcome:
-        """Answers without waiting: returns the response, None if none is due, or what has to happen first. Call ``freshness.update``
-        before, in the same turn of the event loop. ``alone`` is that of ``Core.respond``."""
+        """Tries to respond without waiting. Returns the response, None if none is due, or what must be fetched first.
+
+        The caller must call ``freshness.update`` first, in the same iteration of the event loop. ``alone`` is passed to ``Core.respond``.
+        """
         if self._remote_messages and (remote := self._remote_messages.get(message[2:])) is not None:
             if remote.turn != self.freshness.turn:
                 self.remote_questions.renew(remote, self.freshness.turn)
@@ -134,7 +144,7 @@ class Responder:
         return outcome
 
     async def answer(self, message: bytes, transport: Transport, client: str) -> bytes | None:
-        """Returns the response, and waits for what it needs, within the limits of the settings. None: no response is due."""
+        """Returns the response, or None if none is due. Waits for any data that it needs, within the limits of the settings."""
         self.freshness.update()
         outcome = self.try_answer(message, transport, client)
         if outcome is None or isinstance(outcome, bytes):
@@ -142,8 +152,8 @@ class Responder:
         return await self._finish_noted(outcome, message, transport, client, {})
 
     def defer(self, needed: Needed, message: bytes, transport: Transport, client: str, send: Send) -> bool:
-        """Gets what the answer needs, and then calls ``send`` once. Returns False, and counts the drop, if too many questions are waiting
-        already."""
+        """Fetches what the response needs, and then calls ``send`` once. Returns False, and counts the drop, if too many queries are
+        already waiting."""
         if self.tasks is None or self.pending >= self.settings.max_pending:
             metrics.BUSY.inc()
             return False
@@ -154,14 +164,15 @@ class Responder:
         return True
 
     def _ask(self, waiting: _Waiting, missing: MissingView) -> bool:
-        """Asks the server without a task, if the answer needs only the records of one name. Returns whether it has asked."""
+        """Reads the records from a server without a task, if the response needs only those of one name. Returns whether the read was
+        started."""
         is_simple = len(missing.topics) == 1 and missing.render is None and self.freshness.answers_at_once
         return (
             is_simple and not self._awaits_barrier(missing) and self._reader.ask(missing.topics[0], partial(self._told, waiting, missing))
         )
 
     def _told(self, waiting: _Waiting, missing: MissingView, result: Reading | RostraError | None) -> None:
-        """Answers from the records that a server has sent. An answer that needs more goes on in a task."""
+        """Responds with the records that a server has sent. If the response needs more data, continues in a task."""
         if result is None:  # the permissions of the token have changed
             self._start_task(waiting, {})
             return
@@ -199,7 +210,7 @@ class Responder:
         waiting.send(response)
 
     def refuse_as_busy(self, message: bytes, transport: Transport, client: str) -> bytes | None:
-        """The response to a question that ``defer`` did not take."""
+        """Returns the SERVFAIL response for a query that ``defer`` has rejected."""
         response = self._fail(message, transport, ExtendedError(ErrorCode.OTHER, "too many questions are waiting"), client)
         _note(response, transport, client)
         return response
@@ -215,7 +226,7 @@ class Responder:
         return response
 
     async def _finish(self, outcome: Outcome, message: bytes, transport: Transport, client: str, here: dict[Topic, View]) -> bytes | None:
-        """Gets what the answer needs until there is a response. ``here`` has the views that were read for it so far."""
+        """Fetches what the core needs until there is a response. ``here`` has the views that were read for this query so far."""
         found: dict[str, FoundQuery | None] = {}
         seed = self.core.new_seed()
         for _ in range(MAX_ROUNDS):
@@ -246,7 +257,8 @@ class Responder:
         return self._fail(message, transport, _reason(NotReady(_TOO_FAST)), client)
 
     async def _with_remote_targets(self, answer: Answer, client: str) -> Answer:
-        """Adds the records of targets in other datacenters. A loop of aliases ends, because each target counts those before it."""
+        """Adds the records of CNAME and SRV targets in other datacenters. An alias loop terminates, because each target counts the aliases
+        that led to it."""
 
         async def resolve(target: Target) -> Answer:
             try:
@@ -262,7 +274,7 @@ class Responder:
         return answer
 
     async def _resolve(self, target: Target, client: str) -> Answer:
-        """Answers for a target from this responder's views. Raises ``RostraError``."""
+        """Resolves a target from this responder's views. Raises ``RostraError``."""
         here: dict[Topic, View] = {}
         found: dict[str, FoundQuery | None] = {}
         seed = self.core.new_seed()
@@ -284,13 +296,13 @@ class Responder:
         return dict(zip(missing.topics, views, strict=True))
 
     def _awaits_barrier(self, missing: MissingView) -> bool:
-        """Whether this process has the views, so that only ``first_lookups`` has held them back."""
+        """Whether this process has all the views, and the query waits only because ``first_lookups`` requires a read barrier."""
         if self.first_lookups is None or missing.render is not None or not self.freshness.answers_at_once:
             return False
         return all(self._peek(topic) is not None for topic in missing.topics)
 
     async def _peek_after_barrier(self, missing: MissingView) -> Sequence[View]:
-        """Returns no views unless all are preloaded."""
+        """Waits for a read barrier and returns the views, if all of them are preloaded. Otherwise returns an empty sequence."""
         if self.first_lookups is None or not self._awaits_barrier(missing):
             return ()
         await self.first_lookups.wait()
@@ -309,7 +321,8 @@ class Responder:
             return await self.read(topics)
 
     async def _run(self, query: str, client: str) -> FoundQuery | None:
-        """Executes a query. As for views, the catalog must have caught up once, so that no existing name is denied."""
+        """Executes a prepared query. As with views, stale results are allowed only after the catalog has caught up once, so that an
+        existing name never gets NXDOMAIN."""
         if self._queries is None:
             return None
         self.freshness.update()
@@ -348,7 +361,7 @@ class Responder:
         seed: float = 0.0,
     ) -> Outcome:
         try:
-            # What a query found does not depend on the contact of the views.
+            # A prepared query's result does not come from the views, so it is not marked stale when they have no leader.
             recursion, cut_off = self._recursion.serves(client), self.freshness.cut_off and not found
             outcome = self.core.respond(
                 message,
@@ -389,7 +402,7 @@ class Responder:
         return self.core.fail(message, transport, reason, recursion=self._recursion.serves(client))
 
     def _answer_failure(self, message: bytes, transport: Transport, client: str) -> bytes | None:
-        """Handles an unexpected exception: answers this question with SERVFAIL, and logs at most one exception a minute."""
+        """Handles an unexpected exception: returns SERVFAIL for this query, and logs at most one exception a minute."""
         metrics.ERRORS.inc()
         now = asyncio.get_running_loop().time()
         if now - self._last_report >= REPORT_INTERVAL_S:
@@ -398,8 +411,10 @@ class Responder:
         return self._fail(message, transport, ExtendedError(ErrorCode.OTHER, "internal error"), client)
 
     async def read(self, topics: Sequence[Topic]) -> Sequence[View]:
-        """Returns views that may answer. They are read with default consistency until the catalog has caught up once, so that no existing
-        name is denied. Raises ``RostraError`` if there are none in time."""
+        """Returns views that are fresh enough to use. Raises ``RostraError`` if there are none in time.
+
+        Until the catalog has caught up once, they are read with default consistency, so that an existing name never gets NXDOMAIN.
+        """
         self.freshness.update()
         consistency, timeout_s = (
             (Consistency.STALE, None) if self.freshness.answers_at_once else (Consistency.DEFAULT, self.settings.view_timeout_s)
@@ -416,14 +431,14 @@ class Responder:
         return reading.views
 
     def _get_view(self, topic: Topic) -> View | None:
-        """Returns the view if it may answer without waiting."""
+        """Returns the view if it may be used without waiting, and None otherwise."""
         view, first = self._peek(topic), self.first_lookups
         if view is None or first is None or first.is_popular(topic, self.freshness.now):
             return view
-        if self.pending < self.settings.max_pending // 2 and first.must_wait():  # the rest is for names that have no view
+        if self.pending < self.settings.max_pending // 2 and first.must_wait():  # the other half is for names without a view
             return None
         first.count(topic, self.freshness.now)
-        self.freshness.end_epoch()  # or the cache would answer the next lookup
+        self.freshness.end_epoch()  # otherwise the next lookup would be served from the cache, uncounted
         return view
 
     def _peek(self, topic: Topic) -> View | None:
@@ -436,8 +451,8 @@ class Responder:
         return None if reading is None else reading.views[0]
 
     def _with(self, here: Mapping[Topic, View]) -> GetView:
-        """Returns a function that finds the views that were just read, and, if old views are allowed, all others too. A message that has
-        waited for the catalog needs no further barrier."""
+        """Returns a function that looks up the views that were just read and, if stale views are allowed, all others too. A query that has
+        already waited for the catalog needs no further read barrier."""
         if not self.freshness.may_be_stale:
             return here.get
         get_view = self._peek if here else self._get_view
@@ -445,7 +460,7 @@ class Responder:
 
 
 def _note(outcome: Outcome, transport: Transport, client: str) -> None:
-    """Counts a response, and logs it if questions are logged."""
+    """Counts a response, and logs it if query logging is enabled."""
     if type(outcome) is bytes:
         metrics.ANSWERS[transport][outcome[3] & 0xF] += 1
         if question_log.is_enabled():
@@ -461,7 +476,8 @@ async def render(views: Sequence[View], render: Callable[[Entry], object]) -> No
 
 
 def _origin(message: bytes, client: str) -> str:
-    """Returns the address for ``_ip`` in a prepared query. A forwarder can name its own client (RFC 7871), which grants nothing."""
+    """Returns the address for ``_ip`` in a prepared query. A forwarder may supply its client's address (RFC 7871), which grants no
+    access."""
     request = parse_request(message)
     if request is None or request.edns is None:
         return client

@@ -29,15 +29,15 @@ from rostra.views.streams.activity import IS_BACKGROUND
 
 _RETRY_S: Final = 0.5
 _LONGEST_RETRY_S: Final = 15.0
-"""While the servers refuse the token, the pause grows by a tenth each time, up to this. Questions try the token at once."""
+"""While the servers refuse the token, the retry delay grows by 10% each time, up to this. Queries still try the token immediately."""
 _LOOK_S: Final = 5.0
-"""How often the role checks that it still knows its token. That sends nothing."""
+"""How often the role checks that the permissions of its token are still known. The check is local, and sends no request."""
 _UNUSED_S: Final = 300.0
-"""A cached answer that is not used for this time, or at most twice as long, is dropped."""
+"""A cached response is dropped after it has been unused for between once and twice this time."""
 
 
 class DnsRole:
-    """Answers on every address of the settings, and over gRPC through ``servicer``."""
+    """Serves DNS on every address of the settings, and over gRPC through ``servicer``."""
 
     name: Final = "dns"
 
@@ -55,9 +55,9 @@ class DnsRole:
         knows_token: Callable[[], bool] = lambda: True,
         first_lookups: FirstLookups | None = None,
     ) -> None:
-        """``near`` has the distances for the setting ``nearest_first``. ``for_callers`` reads with the permissions of the token that the
-        present task acts for; None: all may see what the role sees. Without ``queries``, names of prepared queries do not exist.
-        ``knows_token`` returns whether the permissions of the token of ``reader`` are known."""
+        """``near`` supplies the distances for the setting ``nearest_first``. ``for_callers`` reads with the permissions of the current
+        caller's token; if it is None, every caller may see what the role sees. Without ``queries``, names of prepared queries do not exist.
+        ``knows_token`` returns whether the permissions of ``reader``'s token are known."""
         self._knows_token = knows_token
         self._queries = queries
         self._near = near
@@ -90,11 +90,11 @@ class DnsRole:
         return self._responder.freshness.caught_up and self._knows_token()
 
     async def start(self) -> None:
-        """Binds the sockets. Raises ``RostraError`` with the port that is taken. Questions before ``run`` get SERVFAIL or no answer."""
+        """Binds the sockets. Raises ``RostraError`` if a port is in use. Queries that arrive before ``run`` get SERVFAIL or no response."""
         await self._driver.start()
 
     async def run(self) -> None:
-        """Runs the tasks of questions that cannot be answered at once, until cancelled."""
+        """Runs the background work, and the tasks of queries that have to wait, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             self._responder.tasks = tasks
             metrics.PENDING.set_function(lambda: self._responder.pending)
@@ -130,7 +130,7 @@ class DnsRole:
         return Core(settings, self._source, self._datacenters.knows) if self._datacenters is not None else Core(settings, self._source)
 
     def _responder_for(self, datacenter: str) -> Responder:
-        """Returns the responder that answers from the views of another datacenter. Raises ``NoPath``."""
+        """Returns the responder that uses the views of another datacenter. Raises ``NoPath``."""
         reader = self._readers.of(datacenter)
         found = self._responders.get(datacenter)
         if found is None or found[0] is not reader:
@@ -141,8 +141,8 @@ class DnsRole:
         return found[1]
 
     async def _stay_ready(self) -> None:
-        """The permissions of the token are dropped when the log is put back. A question would fetch them again, but a load balancer sends
-        none to a role that is not ready."""
+        """Keeps the permissions of the token loaded. They are dropped when the Raft log is rolled back. A query would fetch them again, but
+        a load balancer sends no queries to a role that is not ready."""
         await self._catch_up()
         while True:
             await asyncio.sleep(_LOOK_S)
@@ -150,7 +150,8 @@ class DnsRole:
                 await self._catch_up()
 
     async def _catch_up(self) -> None:
-        """Reads the servers before the first question arrives, and retries until a catalog as fresh as the leader has answered."""
+        """Reads the list of servers before the first query arrives, and retries until a catalog that is as fresh as the leader has
+        responded."""
         pause_s = _RETRY_S
         while not await self._read_servers(is_background=pause_s > _RETRY_S):
             self._driver.serve()
@@ -177,5 +178,5 @@ class DnsRole:
         except RostraError:
             return False
         finally:
-            IS_BACKGROUND.reset(before)  # the sockets, and so all questions, inherit the context of this task
+            IS_BACKGROUND.reset(before)  # the sockets, and so all queries, inherit the context of this task
         return True

@@ -1,4 +1,4 @@
-"""DnsService: DNS messages over gRPC, with the same answers, and explanations of them."""
+"""Implements the gRPC DnsService, which serves DNS queries like the DNS port does, and explains which instances the answers contain."""
 
 from __future__ import annotations
 
@@ -20,8 +20,11 @@ _NO_CLIENT: Final = "0.0.0.0"  # noqa: S104 - an address that is in no network t
 
 
 class DnsServicer(dns_pb2_grpc.DnsServiceServicer):
-    """A gRPC caller may not use the recursors, because it has no address to check against ``allow_recursion``. Only a role of this process
-    may name the client that it asks for."""
+    """The gRPC front end of the DNS role.
+
+    A gRPC caller may not use the recursors, because it has no address to check against ``allow_recursion``. Only a role in this process may
+    pass the address of the client on whose behalf it calls.
+    """
 
     def __init__(self, responder: Responder, explainer: Explainer) -> None:
         self._responder = responder

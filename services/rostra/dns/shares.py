@@ -1,7 +1,7 @@
-"""Divides the places for waiting questions among third parties: each recursor, each other datacenter, and prepared queries.
+"""Shares the limited slots for waiting DNS queries fairly among the upstreams: each recursor, each other datacenter, and prepared queries.
 
-A party gets a further place only while it holds fewer than all parties leave free. So one party that hangs takes half of the places, two
-take a third each, and the rest stays for the names of this datacenter and for the parties that answer.
+An upstream gets another slot only while it holds fewer than are still free. So one upstream that hangs takes half of the slots, and two
+take a third each. The rest remain for the names of this datacenter and for the upstreams that respond.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _log = logging.getLogger("rostra.dns")
 
 
 class Shares:
-    """The places that third parties hold. The responders of all datacenters use the same object, also after a reload."""
+    """The slots that each upstream holds. The responders of all datacenters use the same object, also after a reload."""
 
     def __init__(self) -> None:
         self._held: Counter[str] = Counter()
@@ -30,7 +30,7 @@ class Shares:
 
     @contextmanager
     def waiting_for(self, party: str, places: int) -> Iterator[None]:
-        """Holds one of ``places`` for a question. Raises ``Busy`` if the party has its share already, and logs that once a minute."""
+        """Holds one of the ``places`` for a query. Raises ``Busy`` if the upstream already has its share, and logs that once a minute."""
         if self._held[party] >= places - self._held.total():
             self._warn(party)
             raise Busy(f"too many questions are waiting for {party}")

@@ -1,5 +1,5 @@
-"""DNS over TCP. Each message has its length before it (RFC 1035 section 4.2.2). A connection can have many questions in flight; their
-responses are sent as soon as they are ready, in any order (RFC 7766 section 6.2.1.1)."""
+"""Serves DNS over TCP and TLS. Each message is preceded by its length (RFC 1035 section 4.2.2). A connection can have many queries in
+flight; their responses are sent as soon as they are ready, in any order (RFC 7766 section 6.2.1.1)."""
 
 from __future__ import annotations
 
@@ -15,14 +15,15 @@ from rostra.dns.core.wire import HEADER_SIZE, Transport
 from rostra.dns.responder import Responder
 
 MAX_WAITING: Final = 64
-"""Maximum number of questions of one connection that wait for a view or a recursor. Until one is answered, no more data is read."""
+"""Maximum number of queries of one connection that wait for a view or a recursor. At this limit, no more data is read until one
+completes."""
 QUIET_S: Final = 1.0
 BURST: Final = 64
-"""Questions answered in one turn of the event loop."""
+"""The most queries that are handled in one iteration of the event loop."""
 
 
 class Connections:
-    """The open connections, with limits in all and for each client."""
+    """The open connections, with a total limit and a limit for each client."""
 
     def __init__(self, max_connections: int, max_per_client: int) -> None:
         self._max_connections = max_connections
@@ -95,7 +96,7 @@ class Connection(asyncio.Protocol):
             self._work()
 
     def eof_received(self) -> bool:
-        """Keeps the connection open for writing, because a client may close its half after its last question and still expect the
+        """Keeps the connection open for writing, because a client may close its half after its last query and still expect the
         responses. TLS has no half-closed state."""
         self._ended = True
         self._close_when_done()
@@ -111,18 +112,18 @@ class Connection(asyncio.Protocol):
             self._work()
 
     def close(self) -> None:
-        """Aborts the connection. Waiting questions get no response."""
+        """Aborts the connection. Waiting queries get no response."""
         if self._transport is not None:
             self._transport.abort()
             self._transport = None
 
     def close_if_quiet(self) -> None:
-        """Closes the connection if all its questions are answered, and it has asked none for ``QUIET_S``."""
+        """Closes the connection if no query is waiting, and it has been idle for ``QUIET_S``."""
         if not self._waiting and self._loop.time() - self._last_active >= QUIET_S:
             self._close_after_responses()
 
     def _work(self) -> None:
-        """Answers the complete messages in the buffer, while the client reads the responses and the limits allow more."""
+        """Handles the complete messages in the buffer, as long as the client reads the responses and the limits allow more."""
         self._is_scheduled = False
         self._offset = 0
         self._responder.freshness.update()
@@ -183,7 +184,8 @@ class Connection(asyncio.Protocol):
             self._transport.write(len(response).to_bytes(2, "big") + response)
 
     def _regulate(self) -> None:
-        """Pauses reading while no more questions can be taken, or while the buffer has questions for the next turn."""
+        """Pauses reading while no more queries can be accepted, or while the buffer still has queries for the next loop iteration. Resumes
+        it otherwise."""
         needs_data = self._may_take() and not self._is_scheduled
         if self._transport is None or self._transport.is_closing() or needs_data == self._is_reading:
             return

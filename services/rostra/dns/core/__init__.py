@@ -1,15 +1,15 @@
-"""DNS answers from views. Pure.
+"""Builds DNS responses from the views of the catalog, without I/O.
 
-``core``             message in, response out, with a cache; by the ``settings``
+``core``             turns a message into a response, with a cache; configured by ``settings``
 ``wire``             parses the question
-``answers``          selects the answerer; ``names`` parses the name, ``answer`` has the input and output types
-``infrastructure``   answers about the zone itself
-``node_answers``     about nodes and addresses
-``service_answers``  about services
-``query_answers``    about prepared queries; ``found_queries`` has what they find
-``common_answers``   what the answerers share
+``answers``          selects the handler for a name; ``names`` parses the name, ``answer`` has the input and output types
+``infrastructure``   handles names of the zone itself
+``node_answers``     handles nodes and addresses
+``service_answers``  handles services
+``query_answers``    handles prepared queries; ``found_queries`` has their results
+``common_answers``   helpers that the handlers share
 ``view_reader``      reads the views, and records what a cached response depends on
-``zone``             the records of nodes and instances; ``records`` packs them, ``choices`` draws their order
+``zone``             the records of nodes and instances; ``records`` packs them, ``choices`` shuffles them
 ``message``          fits the answer into a message of limited size
-``explanations``     says of each instance of a service whether answers contain it
+``explanations``     explains whether answers contain each instance of a service
 """

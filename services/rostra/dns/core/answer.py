@@ -1,4 +1,8 @@
-"""Input and output of an answerer: a ``Question``, and an ``Answer`` of RRsets that are not yet fitted into a message."""
+"""The input and output of the functions that resolve a name: a ``Question``, and an ``Answer`` whose record sets (RRsets) have not yet been
+fitted into a message.
+
+A record's *owner* is its DNS name, and its *body* is the rest of the packed record. The *qname* is the name in the question.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ class ErrorCode(enum.IntEnum):
 
 
 class ExtendedError(Struct, frozen=True):
-    """The reason for an empty answer: a code for programs and a text for people."""
+    """The reason for an empty answer: a code for applications and a text for people."""
 
     code: ErrorCode
     text: str
@@ -43,16 +47,19 @@ class Target(Struct, frozen=True):
     labels: tuple[bytes, ...]
     qtype: int
     datacenter: str
-    """In lower case: the one that the name includes, or else the agent's own."""
+    """The datacenter in the name, or else the agent's own, in lower case."""
     aliases: int
     """The number of CNAMEs that have led to the name; 0 for the target of an SRV record."""
     ttl_of: bytes = b""
-    """The body of the record whose TTL replaces those of the target's records, if any."""
+    """If set, the body of a record whose TTL is used for all records of the target."""
 
 
 class Answer(Struct, frozen=True, gc=False):
-    """RRsets. The answer section has ``answer`` first, in order, then some or all of ``choices``. ``owner`` owns the choices (empty: the
-    qname)."""
+    """The records of a response.
+
+    The answer section contains ``answer`` first, in order, and then some or all of ``choices``, which are shuffled for each response.
+    ``owner`` is the owner name of the choices; empty means the qname.
+    """
 
     rcode: Rcode = Rcode.NOERROR
     authoritative: bool = True
@@ -62,7 +69,8 @@ class Answer(Struct, frozen=True, gc=False):
     """Sorts ``choices`` by distance, nearest first. None: random order."""
     owner: bytes = b""
     limit: int = 0
-    """Maximum number of ``choices`` in the message, by policy; 0: all. Records that this limit drops do not count as truncation."""
+    """Maximum number of ``choices`` in the message, by configuration, or 0 for all. Records that this limit drops do not count as
+    truncation."""
     authority: tuple[Record, ...] = ()
     additional: tuple[Record, ...] = ()
     error: ExtendedError | None = None
@@ -75,7 +83,8 @@ class Answer(Struct, frozen=True, gc=False):
     outside: tuple[bytes, ...] | None = None
     """The name outside of our domains that a recursor has yet to resolve, if there is one."""
     is_undecided: bool = False
-    """Whether the catalog may have the name ``outside``. Only a recursor's response with records replaces such an answer."""
+    """Whether it is unknown if the catalog has the name ``outside``. A recursor's response replaces such an answer only if it has
+    records."""
     is_cut: bool = False
     """Whether the recursor's response was truncated."""
     is_authentic: bool = False
@@ -83,12 +92,15 @@ class Answer(Struct, frozen=True, gc=False):
     offers_recursion: bool = False
     """Sets RA (recursion available) even if this client may not use recursion."""
     is_cacheable: bool = True
-    """Whether the answer may be reused while all of its dependencies are current."""
+    """Whether the answer may be reused while all of the views that it was built from are unchanged."""
 
 
 class Question(Struct, frozen=True):
-    """Input of an answerer: a name and a type, which are those of the request or of a name that its answer refers to. For a name outside
-    of our domains, ``form`` is None and ``zone`` is the first domain."""
+    """A name and a type to resolve, with the context that is needed for that. They come from the request, or from a record that refers to
+    another name.
+
+    ``form`` is the parsed name. For a name outside of our domains, it is None and ``zone`` is the first domain.
+    """
 
     labels: tuple[bytes, ...]
     qtype: int
@@ -101,8 +113,9 @@ class Question(Struct, frozen=True):
     distance: Distance | None
     """Distance to a node, if the nearest instances come first."""
     found: FoundQueries
-    """What the prepared queries found that this question needs."""
+    """The results of the prepared queries that have been executed for this question."""
     home: str
     """The agent's own datacenter, in lower case. The views are those of ``settings.datacenter``."""
     seed: float = 0.0
-    """Unless 0, it decides among aliases. A query that waits for the records of a target must choose the same target again."""
+    """If not 0, seeds the random choice among CNAME targets. A query that is retried after waiting for a target's records must choose the
+    same target again."""

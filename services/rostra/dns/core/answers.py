@@ -1,7 +1,8 @@
-"""Finds the RRsets for a question: the form of its name selects one small answerer.
+"""Resolves a DNS question to its records: selects the handler for the kind of name (its *form*), then follows CNAME and SRV targets.
 
-An answerer reads the views through a ``ViewReader``, which raises ``MissingView`` if this process does not have a view yet. What prepared
-queries find is in the question; ``MissingQuery`` says that one has yet to be executed.
+Handlers read the views through a ``ViewReader``, which raises ``MissingView`` if this process does not have a view yet. The results of
+prepared queries are passed in the question, and ``MissingQuery`` is raised for one that has not been executed yet. In both cases the caller
+fetches the data and tries again.
 """
 
 from __future__ import annotations
@@ -24,11 +25,11 @@ from rostra.dns.core.wire import RRType, pack_name
 from rostra.dns.core.zone import Zone
 
 MAX_ALIASES: Final = 8
-"""CNAMEs followed within our domains. The client's resolver follows the rest of a longer chain."""
+"""The most CNAMEs that are followed within our domains. The client's resolver follows the rest of a longer chain."""
 
 MAX_TARGETS: Final = 16
-"""SRV targets whose addresses are looked up and added to an answer. This is for host names in our domains that are not the name of the
-instance's own node."""
+"""The most SRV targets whose addresses are looked up and added to an answer. This is for host names in our domains that are not the name of
+the instance's own node."""
 
 _APEX_TYPES: Final = (RRType.SOA, RRType.NS)
 
@@ -45,8 +46,8 @@ def locate(labels: tuple[bytes, ...], zones: tuple[Zone, ...], datacenter: str) 
 
 
 def answer_question(question: Question, aliases: int = 0) -> Answer:
-    """Returns the answer, with the records of the names that it refers to. ``aliases`` have led to this question. Raises ``MissingView``
-    or ``MissingQuery``."""
+    """Returns the answer, with the records of the names that it refers to. ``aliases`` is the number of CNAMEs that led to this question.
+    Raises ``MissingView`` or ``MissingQuery``."""
     answer = _answer_form(question)
     if answer.targets:
         return _with_targets(question, answer)
@@ -85,7 +86,7 @@ def _answer_form(question: Question) -> Answer:
 
 
 def answer_target(question: Question, target: Target) -> Answer:
-    """Answers for a target with the views of ``question``. An alias behind an SRV target is not followed."""
+    """Resolves a CNAME or SRV target with the views of ``question``. An alias behind an SRV target is not followed."""
     zone, form = locate(target.labels, question.zones, question.settings.datacenter)
     return answer_question(replace(question, labels=target.labels, qtype=target.qtype, zone=zone, form=form), target.aliases or MAX_ALIASES)
 
@@ -140,7 +141,7 @@ def _add(question: Question, answer: Answer, target: Target) -> Answer:
 
 
 def _datacenter_of(labels: tuple[bytes, ...], question: Question) -> str:
-    """Returns the datacenter that would answer if this agent were asked for the name, because resolvers cache a target's records under
+    """Returns the datacenter that a direct query to this agent for the name would use, because resolvers cache a target's records under
     that name. Returns an empty string for a name outside of our domains."""
     _, form = locate(labels, question.zones, question.home)
     if form is None:
@@ -155,5 +156,5 @@ def _with_ttl_of(rest: Answer, body: bytes) -> Answer:
 
 
 def _owned(records: tuple[Record, ...], owner: bytes) -> tuple[Record, ...]:
-    """Gives records without an owner, which belong to the qname, the owner ``owner``: the target of the alias."""
+    """Sets ``owner``, the target of the alias, as the name of the records that have none. They would otherwise belong to the qname."""
     return tuple(record if record.owner else record._replace(owner=owner) for record in records)

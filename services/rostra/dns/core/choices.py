@@ -1,4 +1,4 @@
-"""Spreads load over instances: each answer has the records of an RRset, or some of them, in a new random order.
+"""Spreads load over instances: each DNS answer has the records of a record set (RRset), or some of them, in a new random order.
 
 The order is a weighted draw without replacement (Efraimidis and Spirakis, 2006): a record with twice the weight comes first twice as
 often. Records with weight 0 come after all others.
@@ -25,8 +25,11 @@ _FEW: Final = 32
 
 
 class Choice(Struct, frozen=True, gc=False):
-    """A record of the RRset: its ``body``, and ``target``, the name at the end of the body, if any. ``addresses`` and ``texts`` are bodies
-    of records that the target owns. They go into the additional section: first the addresses of all targets, then the texts."""
+    """One record of the RRset. ``body`` is the packed record without its owner name, and ``target`` is the name at its end, if any.
+
+    ``addresses`` and ``texts`` are the bodies of the target's address and TXT records. They go into the additional section: first the
+    addresses of all targets, then the texts.
+    """
 
     body: bytes
     target: bytes = b""
@@ -38,12 +41,13 @@ class Choice(Struct, frozen=True, gc=False):
 
     @property
     def addresses_size(self) -> int:
-        """Size of the address records in a message, with owners of two bytes."""
+        """Size of the address records in a message, with each owner name compressed to a two-byte pointer."""
         return sum(map(len, self.addresses)) + 2 * len(self.addresses)
 
 
 class Choices:
-    """The whole RRset. ``size`` is its size in a message with owners of two bytes, ``smallest`` that of its shortest record."""
+    """The whole RRset. ``size`` is its size in a message, with each owner name compressed to two bytes. ``smallest`` is the size of its
+    shortest record."""
 
     __slots__ = ("_is_even", "records", "size", "smallest")
 

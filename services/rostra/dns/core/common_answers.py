@@ -1,4 +1,4 @@
-"""Answers that several answerers share: negative answers, address records, and aliases."""
+"""Builds the DNS answers that the handlers for several kinds of names share: negative answers, address records and CNAMEs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ADDRESS_BODIES: Final[Mapping[int, Callable[[AddressRecords], tuple[bytes, ...]]
 
 
 def no_data(question: Question, reason: str = "") -> Answer:
-    """Returns NODATA: the name exists, but has no records of the type asked (RFC 2308 section 2.2)."""
+    """Returns NODATA: the name exists, but has no records of the requested type (RFC 2308 section 2.2)."""
     return _negative(question, Rcode.NOERROR, reason)
 
 
@@ -29,7 +29,7 @@ def no_name(question: Question, reason: str, code: ErrorCode = ErrorCode.OTHER) 
 
 
 def empty_name(question: Question) -> Answer:
-    """Answers for a name that has names under it and no records of its own."""
+    """Returns the answer for a name that has names under it and no records of its own."""
     if question.settings.compat.empty_names_nxdomain:
         return no_name(question, "")
     return no_data(question)
@@ -46,7 +46,8 @@ def address_bodies(addresses: AddressRecords, qtype: int) -> tuple[bytes, ...]:
 
 
 def records_of(bodies: tuple[bytes, ...], owner: bytes = b"") -> tuple[Record, ...]:
-    """Gives the records with these bodies the owner ``owner`` (empty: the qname)."""
+    """Returns records with these bodies (packed records without a name) and the name ``owner``. An empty name stands for the queried
+    name."""
     return tuple(Record(owner, body) for body in bodies)
 
 

@@ -1,10 +1,11 @@
 """The DNS core, without I/O: parses a message, finds the answer, fits it into a response, and caches responses.
 
-The cache key is the question's own bytes without the ID. A cached response is valid while all of its dependencies are current. The
-check is skipped within one *epoch*, in which no view has changed.
+The cache key is the query's own bytes without the ID. A cached response is valid while the views that it was built from are unchanged. That
+check is skipped within one *epoch*, a period in which no view has changed.
 
-If the records can be in several orders, a message that arrives alone gets a new random order. For messages that arrive together, the
-cache keeps up to ``ROTATION`` orders and returns them in turn; one in ``RENEWAL`` responses replaces its order by a new one.
+If the records can be in several orders, a query that arrives alone gets a new random order. That is too slow under load, so for queries
+that arrive together the cache keeps up to ``ROTATION`` orders and returns them in turn. One in every ``RENEWAL`` responses replaces its
+order with a new one.
 """
 
 from __future__ import annotations
@@ -40,8 +41,8 @@ tenth of that."""
 
 
 class OutsideName(Struct, frozen=True):
-    """A recursor has to resolve a name outside of our domains, and the client may use the recursors. ``answer`` has the records found so
-    far, ``size`` is the largest response in bytes that the client accepts."""
+    """The outcome when a recursor (an upstream resolver) has to resolve a name outside of our domains, and the client may use one.
+    ``answer`` has the records found so far, and ``size`` is the largest response in bytes that the client accepts."""
 
     request: Request
     labels: tuple[bytes, ...]
@@ -50,7 +51,7 @@ class OutsideName(Struct, frozen=True):
 
 
 class OtherDatacenter(Struct, frozen=True):
-    """The name is in another known datacenter; the views of that datacenter answer it."""
+    """The outcome when the name is in another known datacenter, whose views must be used."""
 
     datacenter: str
 
@@ -63,12 +64,13 @@ class RemoteTargets(Struct, frozen=True):
 
 
 Outcome: TypeAlias = bytes | MissingView | MissingQuery | OutsideName | OtherDatacenter | RemoteTargets | None
-"""The response, or what has to happen first: read views, execute a prepared query, ask a recursor, or ask another datacenter. None: the
-message is dropped, because it deserves no response."""
+"""The response, or what has to happen first: read views, execute a prepared query, or query a recursor or another datacenter. None means
+that the message is dropped without a response."""
 
 _Key: TypeAlias = bytes | tuple[bytes, bool, bool, bool]
-"""A message without its ID. Unless it is a plain UDP query, a tuple adds what else decides the response: TCP, recursion and an outage.
-A client could imitate a suffix, because the cache is read before the message is parsed."""
+"""A message without its ID. Unless it is a plain UDP query, the key is a tuple that adds the other inputs of the response: TCP, recursion,
+and whether there is no leader. They are not appended as bytes, because the cache is read before the message is parsed, so a client could
+forge such a suffix."""
 
 
 class _CachedAnswer:
@@ -87,7 +89,8 @@ class _CachedAnswer:
         self._turn = 0
 
     def is_current(self, get_view: GetView) -> bool:
-        """Raises ``MissingView`` for the first dependency, because a new answer would read that view first too."""
+        """Whether all views of the response are unchanged. Raises ``MissingView`` if the first one is missing, because a new answer would
+        need that view first too."""
         for dependency in self._dependencies:
             view = get_view(dependency.topic)
             if view is None and dependency is self._dependencies[0]:
@@ -139,18 +142,18 @@ class _AnswerCache:
 
 
 class Core:
-    """Answers messages from views. The argument ``recursion`` says whether the client of a message may use recursors."""
+    """Builds responses from views. In all methods, ``recursion`` says whether the client may use the recursors."""
 
     def __init__(
         self, settings: DnsSettings, source: random.Random, knows: Callable[[str], bool] = lambda _datacenter: False, home: str = ""
     ) -> None:
-        """``knows`` returns whether another datacenter can be reached, by name. The core of another datacenter gets the agent's own as
-        ``home``."""
+        """``knows`` returns whether another datacenter can be reached, by name. If this core serves another datacenter, ``home`` is the
+        agent's own."""
         self.settings = settings
         self.knows = knows
         self._home = (home or settings.datacenter).lower()
         self.finds_addresses: Callable[[], bool] = lambda: True
-        """Returns whether the server has a topic for each address."""
+        """Returns whether the server can look up services by address, as reverse lookups need."""
         self._source = source
         domains = [settings.domain] + ([settings.alt_domain] if settings.alt_domain.strip(".") else [])
         self.unusable: list[UnusableAddress] = []
@@ -161,7 +164,7 @@ class Core:
         self._distance: Distance | None = None
 
     def prefer_near(self, distance: Distance | None) -> None:
-        """Sorts instances by ``distance`` from now on, nearest first; None: random order."""
+        """Sorts instances by ``distance`` from now on, nearest first. None selects random order."""
         self._distance = distance
         self._cache = _AnswerCache(self.settings.max_cached_bytes)
 
@@ -179,10 +182,13 @@ class Core:
         after: MissingView | None = None,
         seed: float = 0.0,
     ) -> Outcome:
-        """Returns the response to ``message``, or what has to happen first. ``found`` is what prepared queries found for this message.
+        """Returns the response to ``message``, or what has to happen first.
 
-        ``epoch`` is the same number for messages between which no view can have changed; 0: unknown. ``alone``: the message did not arrive
-        together with others. ``cut_off``: no leader is known, so the answer may be old. ``after`` is the last outcome for this message.
+        - ``found``: the results of the prepared queries that were executed for this message.
+        - ``epoch``: the same number for all messages between which no view can have changed, or 0 if that is unknown.
+        - ``alone``: whether to shuffle the records again. Callers set it for a message that did not arrive together with others.
+        - ``cut_off``: whether no leader is known, so that the answer may be stale.
+        - ``after``: the previous outcome for this message, which saves parsing it again.
         """
         is_plain = transport is Transport.UDP and not recursion and not cut_off
         key = message[2:] if is_plain else (message[2:], transport is Transport.TCP, recursion, cut_off)
@@ -194,7 +200,7 @@ class Core:
         except MissingView as missing:
             return missing.with_traceback(None)
         parsed = None if after is None else after.parsed
-        if parsed is not None and parsed[1] in self.zones:  # after a reload, the zone is of another core
+        if parsed is not None and parsed[1] in self.zones:  # after a reload, the zone belongs to the previous core
             request, zone, form = parsed
         elif (new := parse_request(message)) is None:
             return None
@@ -216,7 +222,7 @@ class Core:
         except (MissingView, MissingQuery) as missing:
             if type(missing) is MissingView:
                 missing.parsed = (request, zone, form)
-            return missing.with_traceback(None)  # with the frame of the caller, which keeps the outcome, it would be a cycle
+            return missing.with_traceback(None)  # a traceback would form a reference cycle with the caller's frame
         if cut_off and answer.authoritative:
             answer = replace(answer, error=_stale(answer))
         if (found or answer.remote) and request.edns is not None and request.edns.client_address:  # a remote target may be a query too
@@ -233,7 +239,7 @@ class Core:
         return response
 
     def resolve(self, target: Target, get_view: GetView, found: FoundQueries, *, cut_off: bool, seed: float = 0.0) -> Answer:
-        """Answers for a target that another core has left open. Raises ``MissingView`` or ``MissingQuery``."""
+        """Resolves a CNAME or SRV target for the core of another datacenter. Raises ``MissingView`` or ``MissingQuery``."""
         views = ViewReader(get_view)
         blank = Question(
             (), target.qtype, self.zones[0], None, self.settings, self.zones, self._source, views, self._distance, found, self._home, seed
@@ -263,7 +269,8 @@ class Core:
         return self._fit(request, Answer(Rcode.SERVFAIL, authoritative=False, error=error), transport, recursion)
 
     def fail_reverse(self, request: Request, transport: Transport, error: ExtendedError, *, recursion: bool) -> bytes | OutsideName:
-        """``fail`` for a reverse lookup whose address could not be read from the catalog. A recursor may still resolve it."""
+        """Returns SERVFAIL for a reverse lookup whose address could not be read from the catalog, unless a recursor may still resolve
+        it."""
         return self.finish(request, undecided_address(request.labels, error), transport, recursion=recursion)
 
     def complete(self, outside: OutsideName, answer: Answer, transport: Transport) -> bytes:
@@ -273,7 +280,7 @@ class Core:
         return self._fit(outside.request, answer, transport, recursion=True)
 
     def truncated(self, message: bytes) -> bytes | None:
-        """Returns an empty response with TC, so that the client asks again over TCP; None if no response is due."""
+        """Returns an empty response with TC, so that the client retries over TCP; None if no response is due."""
         request = parse_request(message)
         if request is None or request.fault is not Rcode.NOERROR:
             return None

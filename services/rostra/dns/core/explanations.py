@@ -22,8 +22,8 @@ _LARGEST_RRSET: Final = TCP_SIZE - 512
 
 
 class Explanation(NamedTuple):
-    """``answered``: answers can contain the instance. ``reason`` says why none does, or else why not every answer does; empty: every answer
-    does. ``dns.proto`` lists the reasons."""
+    """The explanation for one instance. ``answered`` is true if DNS answers can contain it. ``reason`` says why none does, or else why not
+    every answer does, and is empty if every answer does. ``dns.proto`` lists the reasons."""
 
     answered: bool
     reason: str = ""
@@ -35,20 +35,21 @@ NO_NAME: Final = Explanation(False, "name")
 
 
 def is_askable(service: str, datacenter: str) -> bool:
-    """Whether a DNS question can name the service. A question has no upper case, and the text before its last dot is a tag."""
+    """Whether a DNS query can name the service. Queries are lowercased, and any text before the last dot of a name would be read as a
+    tag."""
     labels = (*(label.lower() for label in split_name(service)), b"service")
     form = read_form(labels, datacenter) if pack_name(labels) else None
     return isinstance(form, ServiceName) and not form.tag and form.service == service.lower()
 
 
 class _Service(Struct, frozen=True):
-    """What decides whether every answer contains an instance."""
+    """The facts about a service that decide whether every answer contains an instance."""
 
     usable: int
     types: Mapping[str, bool]
     """For A and AAAA, whether some usable instance has such an address."""
     limit: str
-    """Why no answer contains all usable instances; empty: it does."""
+    """Why no answer contains all usable instances, or empty if no limit applies."""
     has_weights: bool
     """Whether some usable instance has a weight."""
     srv_records: Mapping[bytes, int]
@@ -71,7 +72,7 @@ def explain(entry: Entry, view: View, zone: Zone, settings: DnsSettings) -> Expl
 
 
 def count_answered(view: View, zone: Zone, seen: View) -> int:
-    """Returns how many of the instances in ``seen`` answers can contain."""
+    """Returns how many of the instances in ``seen``, the caller's view of the service, can appear in DNS answers."""
     if seen is view:
         return len(select(view, zone.instance).usable)
     return sum(records.left_out is None and entry.key in seen for entry, records in view.rendered(zone.instance))

@@ -1,4 +1,4 @@
-"""What prepared queries found, as input of an answer. Pure."""
+"""The results of prepared queries, which the I/O-free DNS core takes as input."""
 
 from __future__ import annotations
 
@@ -12,8 +12,11 @@ from rostra.common.model.catalog import ServiceInstance
 
 @dataclass(frozen=True, slots=True)
 class FoundQuery:
-    """The instances that a query found. With ``is_sorted``, answers keep their order. ``ttl_s`` is the TTL of the query; None: that of the
-    settings. Several questions can share the object, and ``kept`` has what their answers have in common."""
+    """The instances that a prepared query returned.
+
+    With ``is_sorted``, answers keep their order. ``ttl_s`` is the TTL of the query, or None to use the TTL of the settings. Several DNS
+    queries can share this object, and ``kept`` caches the records that their answers have in common.
+    """
 
     service: str
     datacenter: str
@@ -24,13 +27,13 @@ class FoundQuery:
 
 
 FoundQueries: TypeAlias = Mapping[str, FoundQuery | None]
-"""By the name in the question. None: there is no such query."""
+"""The results by the query name in the DNS question. None means that there is no such query."""
 
 NO_QUERIES: Final[FoundQueries] = MappingProxyType({})
 
 
 class MissingQuery(Exception):
-    """The answer needs a prepared query that has yet to be executed. The caller executes it, and then asks again."""
+    """The answer needs a prepared query that has yet to be executed. The caller executes it, and then tries again."""
 
     def __init__(self, query: str) -> None:
         super().__init__(query)

@@ -1,4 +1,5 @@
-"""Answers about the zone itself: its apex, its name servers, and questions that are refused."""
+"""Builds the DNS answers about the zone itself: its apex (the domain's own name) and its name servers. Also decides which queries are
+refused."""
 
 from __future__ import annotations
 
@@ -21,7 +22,8 @@ _NOT_IMPLEMENTED: Final = frozenset({*META_TYPES, RRType.OPT})
 
 
 def refusal(request: Request, settings: DnsSettings) -> Answer | None:
-    """Refuses every class except IN, and zone transfers. Answers NOTIMP to other meta types (RFC 6895 section 3.1)."""
+    """Returns REFUSED for every class except IN and for zone transfers, NOTIMP for other meta types (RFC 6895 section 3.1), and None for an
+    acceptable query."""
     if request.qclass not in (CLASS_IN, CLASS_ANY) and not settings.compat.lenient_questions:
         return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.NOT_SUPPORTED, "only class IN is served"))
     if request.qtype in _TRANSFERS:
@@ -30,13 +32,13 @@ def refusal(request: Request, settings: DnsSettings) -> Answer | None:
 
 
 def answer_outside(question: Question) -> Answer:
-    """Answers REFUSED for names of other domains. ``outside`` lets a recursor resolve the name instead."""
+    """Returns REFUSED for names of other domains. ``outside`` lets a recursor resolve the name instead."""
     error = ExtendedError(ErrorCode.NOT_AUTHORITATIVE, "outside of the domains served here")
     return Answer(Rcode.REFUSED, authoritative=False, error=error, outside=question.labels)
 
 
 def answer_apex(question: Question) -> Answer:
-    """Gives SOA and NS of the zone, with the addresses of the name servers."""
+    """Returns the SOA and NS records of the zone, with the addresses of the name servers."""
     soa = question.zone.soa(question.view_reader.serial())
     match question.qtype:
         case RRType.SOA:
@@ -53,7 +55,7 @@ def answer_apex(question: Question) -> Answer:
 
 
 def answer_name_server(question: Question) -> Answer:
-    """Gives the addresses of the servers for ``ns``, the primary name server in the SOA record."""
+    """Returns the addresses of the servers for ``ns``, the primary name server in the SOA record."""
     bodies = [body for node in _servers(question) for body in address_bodies(question.zone.node(node).addresses, question.qtype)]
     if not bodies or question.settings.compat.empty_names_nxdomain:
         return empty_name(question)

@@ -1,6 +1,10 @@
-"""Fits an answer into a message of the size that transport and EDNS allow. Compresses names, and sets TC if records were cut.
+"""Encodes an answer as a DNS message of the size that the transport and EDNS allow. Compresses names, and sets the truncation flag (TC) if
+records were cut.
 
 This is the only module that handles message sizes (RFC 1035 section 4.2, RFC 2181 section 9, RFC 6891).
+
+A record's *owner* is its name, and its *body* is the rest of the packed record. The *choices* of an answer are the records that are
+shuffled for each response, of which only some may fit.
 """
 
 from __future__ import annotations
@@ -47,7 +51,7 @@ _MAX_POINTER: Final = 0x3FFF
 _DATA_OFFSET: Final = 10
 """Bytes of type, class, TTL and data length in the body of a record."""
 _ADVERTISED_SIZE: Final = 1232
-"""The size that answers ask their peers to send at most: no IPv6 link has to fragment it (RFC 9715)."""
+"""The size that responses advertise as the maximum for UDP. No IPv6 link has to fragment it (RFC 9715)."""
 _OPT: Final = struct.Struct("!BHHIH")
 _OPTION: Final = struct.Struct("!HH")
 _BODY: Final = attrgetter("body")
@@ -57,8 +61,8 @@ _HAPROXY_EDNS: Final = (Edns(UDP_SIZE), Edns(8192))
 
 
 class Reordering(Struct, frozen=True, gc=False):
-    """A response, without its ID, whose choices have one size and refer to no name. So any ``count`` of them fit between the same ``head``
-    and ``tail``."""
+    """A template that cheaply produces a response, without its ID, in new random orders. It works if all choices have the same size and
+    refer to no name, so that any ``count`` of them fit between the same ``head`` and ``tail``."""
 
     head: bytes
     owner: bytes
@@ -83,9 +87,10 @@ def allowed_size(request: Request, transport: Transport, settings: DnsSettings) 
 def fit(
     request: Request, answer: Answer, transport: Transport, settings: DnsSettings, source: random.Random, recursion: bool
 ) -> tuple[bytes, Reordering | None]:
-    """Returns the response, and a cheaper way to its other orders, if there is one. ``recursion``: whether the client may use recursion.
+    """Returns the response and, if possible, a template that cheaply produces it in other orders. ``recursion`` says whether the client may
+    use recursion.
 
-    If the RRset asked for does not fit, it is cut and TC is set. Additional records that do not fit are left out without TC (RFC 2181
+    If the requested RRset does not fit, it is cut and TC is set. Additional records that do not fit are left out without TC (RFC 2181
     section 9). Records that a limit of the settings drops do not set TC either: a client that gets TC discards the answer, and fails if it
     cannot use TCP. ``_takes_partial_addresses`` is the other exception.
     """
@@ -123,7 +128,7 @@ def fit(
 
 
 def truncated(request: Request, settings: DnsSettings) -> bytes:
-    """Returns an empty response with TC, so that the client asks again over TCP. It is never longer than the question."""
+    """Returns an empty response with TC, so that the client retries over TCP. It is never longer than the question."""
     opt = b"" if request.edns is None else _pack_opt(request.edns, None, Rcode.NOERROR, settings)
     return HEADER.pack(request.id, QR | TC | request.flags & RD, 1, 0, 0, 1 if opt else 0) + request.question + opt
 
@@ -216,8 +221,8 @@ class MessageWriter:
             self.add_all(records)
 
     def add_choices(self, owner: bytes, choices: Sequence[Choice]) -> None:
-        """Adds records after ``owner``, as it is written; the caller has checked that they fit. This is the hot path of large answers, so
-        the records are joined at once instead of added one by one."""
+        """Adds records with the already encoded name ``owner``. The caller has checked that they fit. This is the hot path of large
+        answers, so the records are joined in one step instead of added one by one."""
         if choices and choices[0].target and self._compress:
             self._note_targets(choices, len(owner))
         self.buffer += owner + owner.join(map(_BODY, choices)) if choices else b""
@@ -268,7 +273,7 @@ def _shorten(name: bytes, offsets: dict[bytes, int]) -> bytes:
 
 
 def _draw_fitting(answer: Answer, count: int, room: int, excess: int, source: random.Random) -> list[Choice]:
-    """Returns ``count`` choices in a new random order, or as many as fit. ``excess`` is by how much their owner is longer than two bytes.
+    """Returns ``count`` choices in a new random order, or as many as fit. ``excess`` is the length of their owner name minus two bytes.
 
     If records have to be cut, room is kept for the addresses of the others: a client that cannot use TCP needs them.
     """
@@ -290,7 +295,7 @@ def _count_fitting(drawn: Sequence[Choice], room: int, excess: int) -> int:
 
 
 def _takes_partial_addresses(request: Request, transport: Transport, settings: DnsSettings) -> bool:
-    """Returns whether the query looks like one of HAProxy. HAProxy discards addresses with TC, and does not retry over TCP.
+    """Returns whether the query seems to come from HAProxy. HAProxy discards addresses with TC, and does not retry over TCP.
 
     Other clients that offer these sizes still get TC: Unbound sets DO, and dig sets AD.
     """

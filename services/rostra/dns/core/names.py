@@ -1,4 +1,5 @@
-"""Parses the labels under a domain into a form (https://developer.hashicorp.com/consul/docs/services/discovery/dns-static-lookups).
+"""Parses the labels under a domain into a *form*, a value that says which kind of name it is
+(https://developer.hashicorp.com/consul/docs/services/discovery/dns-static-lookups).
 
 From right to left, a name has an optional ``DC`` or ``DC.dc``, then a word for its kind, then labels that depend on the kind. A form says
 nothing about existence; ``answers`` looks that up. Labels are in lower case. A name with a label that is not UTF-8 does not exist.
@@ -19,7 +20,7 @@ class Apex(Struct, frozen=True):
 
 
 class NameServer(Struct, frozen=True):
-    """``ns``, the primary that the SOA names."""
+    """``ns``, the primary name server in the SOA record."""
 
 
 class EmptyName(Struct, frozen=True):
@@ -105,7 +106,7 @@ def _rfc_2782(service: str, tag: str) -> Form:
 
 
 def _port(words: tuple[str, ...]) -> Form:
-    """The labels before ``port``: the name of a service, then that of one of its ports."""
+    """Parses the labels before ``port``: the name of a service, then the name of one of its ports."""
     form = _read_kind(words[:-1]) if len(words) > 1 else _EMPTY
     if isinstance(form, ServiceName) and not form.port:
         return replace(form, port=words[-1])
@@ -178,7 +179,7 @@ def _read_kind(words: tuple[str, ...]) -> Form:
 
 def _is_underscored(words: tuple[str, ...]) -> bool:
     """Whether this is RFC 2782's form without the word ``service``: ``_SERVICE._TAG``, or ``_TAG`` alone, which a resolver with QNAME
-    minimisation asks for first (RFC 9156)."""
+    minimisation queries first (RFC 9156)."""
     return len(words) <= 2 and all(word.startswith("_") for word in words)
 
 

@@ -1,4 +1,4 @@
-"""Answers about one address: the address of a node, an address in a name, and the name for an address (reverse lookup)."""
+"""Builds the DNS answers for a node's name, for a name that encodes an address (``HEX.addr``), and for reverse lookups."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _OLDER_SERVER: Final = ExtendedError(ErrorCode.NOT_SUPPORTED, "reverse lookups i
 
 
 def answer_address(question: Question, address: IPv4Address | IPv6Address) -> Answer:
-    """Answers ``HEX.addr`` with the address in the name."""
+    """Resolves ``HEX.addr`` to the address in the name."""
     body = address_body(address, question.settings.node_ttl_s)
     addresses = AddressRecords(a=(body,)) if address.version == 4 else AddressRecords(aaaa=(body,))
     quirk = question.settings.compat.address_of_any_type
@@ -32,9 +32,9 @@ def answer_address(question: Question, address: IPv4Address | IPv6Address) -> An
 
 
 def answer_node(question: Question, name: str) -> Answer:
-    """Answers ``NODE.node`` with the node's addresses, its metadata as TXT, or a CNAME if its address is a host name."""
+    """Resolves ``NODE.node`` to the node's addresses, its metadata as TXT, or a CNAME if its address is a host name."""
     entry = question.view_reader.node(name)
-    if entry is None or not isinstance(entry.value, Node) or node_key(entry.value.name) != node_key(name):  # an ID is no name here
+    if entry is None or not isinstance(entry.value, Node) or node_key(entry.value.name) != node_key(name):  # DNS does not accept node IDs
         return _no_node(question, name)
     records = question.zone.node(entry.value)
     reason = "" if records.addresses.are_known else "the node's address is neither an IP address nor a host name"
@@ -52,7 +52,7 @@ def answer_node(question: Question, name: str) -> Answer:
 
 
 def _no_node(question: Question, name: str) -> Answer:
-    """Answers for an unknown node. If there is a node ``a.b``, the name ``b`` exists too, without records (RFC 8020)."""
+    """Returns the answer for an unknown node. If there is a node ``a.b``, the name ``b`` exists too, without records (RFC 8020)."""
     view = question.view_reader.view(NODES)
     if name in view.memo("dns: parents of node names", lambda: _parent_names(view)):
         return empty_name(question)
@@ -69,8 +69,8 @@ def _parent_names(nodes: View) -> set[str]:
 
 
 def answer_reverse(question: Question) -> Answer | None:
-    """Answers ``….in-addr.arpa`` and ``….ip6.arpa`` with the names of the nodes at that address, else of the services. The names are always
-    in the first domain."""
+    """Resolves ``….in-addr.arpa`` and ``….ip6.arpa`` to the names of the nodes at that address, or else of the services. The names are
+    always in the first domain. Returns None if the name should be treated as outside of our domains."""
     address = read_reverse(question.labels)
     is_asked = question.qtype in (RRType.PTR, RRType.ANY) or question.settings.compat.address_of_any_type
     if address is None or not is_asked:
@@ -91,7 +91,7 @@ def answer_reverse(question: Question) -> Answer | None:
 
 
 def undecided_address(labels: tuple[bytes, ...], error: ExtendedError) -> Answer:
-    """Answers a reverse lookup if it is unknown whether a service has the address."""
+    """Returns SERVFAIL for a reverse lookup when it is unknown whether a service has the address. A recursor may still resolve it."""
     return Answer(Rcode.SERVFAIL, authoritative=False, error=error, outside=labels, is_undecided=True, is_cacheable=False)
 
 

@@ -1,5 +1,5 @@
-"""Answers about a prepared query (https://developer.hashicorp.com/consul/docs/services/discovery/dns-static-lookups): the records of the
-instances that it found, with the TTL of the query."""
+"""Builds the DNS answers for a prepared query (https://developer.hashicorp.com/consul/docs/services/discovery/dns-static-lookups): the
+records of the instances that it found, with the TTL of the query."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from rostra.dns.core.zone import InstanceRecords, LeftOut
 
 
 def answer_query(question: Question, query: str) -> Answer:
-    """Answers ``QUERY.query``. The answer is not cached, because nothing tells when it changes. Raises ``MissingQuery``."""
+    """Resolves ``QUERY.query``. The answer is not cached, because nothing signals when it changes. Raises ``MissingQuery`` if the query has
+    not been executed yet."""
     if query not in question.found:
         raise MissingQuery(query)
     found = question.found[query]
@@ -36,7 +37,8 @@ def answer_query(question: Question, query: str) -> Answer:
 
 
 def _chosen(instance: InstanceRecords) -> InstanceRecords:
-    """The query has chosen by health, and it may ignore a failed check. Only an unusable address leaves the instance out."""
+    """Returns the instance with its health ignored, because the query has already filtered by health and may allow a failed check. Only an
+    unusable address excludes it."""
     return replace(instance, left_out=None if instance.addresses.are_known else LeftOut.NO_ADDRESS)
 
 

@@ -1,4 +1,7 @@
-"""Resource records as bytes. dnslib packs each record once, and any number of answers share the bytes."""
+"""Packs DNS resource records as bytes. Each record is packed once, and any number of answers share the bytes.
+
+A record's *owner* is its name, and its *body* is the rest: type, class, TTL and data.
+"""
 
 from __future__ import annotations
 
@@ -30,12 +33,13 @@ PLAIN_VALUE_PREFIX: Final = "rfc1035-"
 
 
 class Record(NamedTuple):
-    """``owner`` is a packed name, empty for the qname. ``body`` is the rest of the record.
+    """One packed record. ``owner`` is its packed name, or empty for the queried name. ``body`` is the rest of the record.
 
     ``target`` is the name at the end of ``body``, if there is one; a later owner with the same name may point to it. Names in bodies are
     not compressed: RFC 2782 forbids it for SRV, and a body without pointers does not depend on its position in the message.
 
-    A forwarded record must not grow, so the writer compresses its ``names``. These follow each other in its data, from ``names_offset`` on.
+    A forwarded record must not grow, so the message writer compresses its ``names``. These follow each other in its data, from
+    ``names_offset`` on.
     """
 
     owner: bytes

@@ -1,4 +1,4 @@
-"""Answers about a service: selects the instances, and gives them as address, SRV or CNAME records."""
+"""Builds the DNS answers for a service: selects its usable instances, and returns them as address, SRV or CNAME records."""
 
 from __future__ import annotations
 
@@ -20,17 +20,19 @@ from rostra.dns.core.zone import InstanceRecords, LeftOut
 from rostra.views.view import View
 
 Render: TypeAlias = Callable[[Entry], InstanceRecords]
-"""``Zone.instance`` or ``Zone.without_srv``."""
+"""Converts an entry of a service's view to its DNS records: ``Zone.instance`` or ``Zone.without_srv``."""
 
 _GIVEN_TYPES: Final = (RRType.A, RRType.AAAA, RRType.ANY, RRType.SRV)
 
 
 class Selection(Struct, frozen=True, gc=False):
-    """The instances that an answer may contain. ``matching`` counts all that match the name, ``unusable`` those that their address leaves
-    out. ``usable`` are all that are not left out.
+    """The instances that an answer may contain.
 
-    ``hosts`` are the usable instances with a host name as address. It is empty if any usable instance has an IP address, because a CNAME
-    cannot be together with other records (RFC 1034 section 3.6.2).
+    ``matching`` counts all instances that match the name, and ``unusable`` those that are excluded because of their address. ``usable`` are
+    the instances that are not excluded for any reason.
+
+    ``hosts`` are the usable instances whose address is a host name. It is empty if any usable instance has an IP address, because a CNAME
+    cannot coexist with other records (RFC 1034 section 3.6.2).
     """
 
     matching: int
@@ -38,11 +40,11 @@ class Selection(Struct, frozen=True, gc=False):
     usable: tuple[InstanceRecords, ...]
     hosts: tuple[InstanceRecords, ...]
     answers: dict[int, Answer]
-    """The records of each type that was asked for."""
+    """A cache of the answer for each record type that has been requested."""
 
 
 def answer_service(question: Question, form: ServiceName) -> Answer:
-    """Answers ``[TAG.]SERVICE.service`` and RFC 2782's form."""
+    """Resolves ``[TAG.]SERVICE.service``, and ``_SERVICE._TAG`` (RFC 2782)."""
     zone = question.zone
     render = zone.instance if question.qtype == RRType.SRV or form.port else zone.without_srv
     view = question.view_reader.rendered(Topic(TopicKind.SERVICE, form.service), render)
@@ -57,7 +59,7 @@ def answer_service(question: Question, form: ServiceName) -> Answer:
 
 
 def answer_selection(question: Question, selection: Selection, ttl_s: float) -> Answer:
-    """Answers with the selected instances. ``ttl_s`` is for a CNAME."""
+    """Returns the answer with the selected instances. ``ttl_s`` is used only for a CNAME."""
     if not selection.usable:
         return _none_usable(question, selection)
     qtype, settings = question.qtype, question.settings
@@ -102,14 +104,14 @@ def selection_of(instances: Sequence[InstanceRecords], tag: str = "", port: str 
 
 
 def _no_service(question: Question, form: ServiceName) -> Answer:
-    """Answers for an unknown service. ``_TAG.service`` exists, because RFC 2782 names are under it (RFC 8020)."""
+    """Returns the answer for an unknown service. ``_TAG.service`` exists, because RFC 2782 names are under it (RFC 8020)."""
     if form.service.startswith("_") and not form.tag:
         return empty_name(question)
     return no_name(question, "no such service")
 
 
 def _none_usable(question: Question, selection: Selection) -> Answer:
-    """Answers for a service that exists, but has no usable instance."""
+    """Returns the answer for a service that exists, but has no usable instance."""
     if selection.unusable:
         return no_data(question, "the address of each instance is neither an IP address nor a host name")
     reason = "no instance is passing" if question.settings.only_passing else f"every instance is critical ({selection.matching})"
@@ -132,7 +134,7 @@ def _records(usable: Sequence[InstanceRecords], qtype: int, address_limit: int) 
 
 
 def _alias(question: Question, hosts: Sequence[InstanceRecords], ttl_s: float) -> Answer:
-    """Answers with a CNAME to one host, because a name has only one CNAME (RFC 2181 section 10.1). The host is chosen at random each
+    """Returns a CNAME to one host, because a name has only one CNAME (RFC 2181 section 10.1). The host is chosen at random each
     time."""
     if question.distance is not None:
         distance = question.distance

@@ -1,4 +1,4 @@
-"""The settings of the DNS service: ``DnsConfig``, and its listeners."""
+"""The settings of the DNS role: the user's ``DnsConfig``, plus where to listen."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class DnsSettings(DnsConfig, frozen=True):
     tls_port: int = 0
     datacenter: str = "dc1"
     view_timeout_s: float = 1.0
-    """How long a question waits for the leader, if old views may not answer it."""
+    """How long a query waits for the leader if it may not be served from stale views."""
     max_cached_bytes: int = 32 << 20
     """Size of the cache of responses."""
 

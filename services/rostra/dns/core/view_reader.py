@@ -20,12 +20,16 @@ GetView: TypeAlias = Callable[[Topic], View | None]
 SERVERS: Final = Topic(TopicKind.SERVICE, CONSUL_SERVICE)
 
 LARGE: Final = 500
-"""Maximum number of entries that are rendered at once; this takes a few milliseconds at most."""
+"""Maximum number of entries that are converted to DNS records (rendered) without yielding to the event loop. That takes a few milliseconds
+at most."""
 
 
 class MissingView(Exception):
-    """The answer needs views that this process does not have, or views with many entries that ``render`` has not rendered yet. The caller
-    gets the views, renders them in slices if ``render`` is set, and then asks again. With ``parsed``, that needs no second parsing."""
+    """The answer needs views that this process does not have, or views with many entries that ``render`` has not yet converted to records.
+
+    The caller fetches the views, renders them in slices if ``render`` is set, and then tries again. ``parsed`` holds the parsed request, so
+    that it need not be parsed twice.
+    """
 
     parsed: tuple[Request, Zone, Form | None] | None = None
 
@@ -65,14 +69,14 @@ Dependency: TypeAlias = ViewDependency | NodeDependency
 
 
 class ViewReader:
-    """Reads views and records them in ``dependencies``. ``finds_addresses``: the server has a topic for each address."""
+    """Reads views and records them in ``dependencies``. ``finds_addresses`` says whether the server can look up services by address."""
 
     def __init__(self, get_view: GetView, *, finds_addresses: bool = True) -> None:
         self.finds_addresses = finds_addresses
         self._get_view = get_view
         self._index = 0
         self._nodes: View | None = None
-        """The node list, if it has answered for a node. An unknown name needs it a second time."""
+        """The node list, if it was used to look up a node. An unknown name needs it a second time."""
         self.dependencies: list[Dependency] = []
 
     def view(self, topic: Topic) -> View:
@@ -106,8 +110,8 @@ class ViewReader:
         return entry
 
     def serial(self) -> int:
-        """Returns the serial of the zone: the log index of the last change in what this answer is made of, or else in the servers. So even
-        a negative answer needs a view."""
+        """Returns the SOA serial: the log index of the last change in the views that this answer has read. If it has read none, uses the
+        view of the servers, so even a negative answer needs a view."""
         return max(1, self._index if self.dependencies else self.view(SERVERS).index)
 
     def _get(self, topic: Topic) -> View:

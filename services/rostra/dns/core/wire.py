@@ -1,6 +1,6 @@
 """DNS messages as bytes: constants, names, and the parser for questions (RFC 1035 section 4, RFC 6891, RFC 7871).
 
-dnslib packs records (``rostra.dns.core.records``). Questions have a parser of their own, since a server reads nothing else. Every malformed
+dnslib packs records (``rostra.dns.core.records``). Queries have a dedicated parser, since a server reads nothing else. Every malformed
 case is handled in this module, and no compression pointer is ever followed. dnslib would take 20 µs for a question.
 """
 
@@ -63,7 +63,7 @@ class RRType(enum.IntEnum):
 
 
 META_TYPES: Final = range(128, 255)
-"""Meta types: they exist in questions only (RFC 6895 section 3.1). ANY, 255, is not among them, because it is answered."""
+"""Meta types: they exist in questions only (RFC 6895 section 3.1). ANY, 255, is not among them, because this server supports it."""
 
 
 class Rcode(enum.IntEnum):
@@ -84,7 +84,7 @@ class Transport(enum.Enum):
     UDP = "udp"
     TCP = "tcp"
 
-    __hash__ = object.__hash__  # faster: Enum's own is a Python function, and each answer is counted by its transport
+    __hash__ = object.__hash__  # faster: Enum's own is a Python function, and each response is counted by its transport
 
 
 class Edns(Struct, frozen=True, gc=False):

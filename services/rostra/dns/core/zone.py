@@ -1,4 +1,7 @@
-"""A domain that this server answers for, and the records of nodes and instances in it."""
+"""A DNS domain that this server is authoritative for, and the conversion of nodes and service instances to records in it.
+
+A record's *body* is the packed record without its name.
+"""
 
 from __future__ import annotations
 
@@ -129,7 +132,7 @@ class Zone:
         return pack_name((address.packed.hex().encode(), b"addr", *self._datacenter, *self._targets))
 
     def node(self, node: Node, ttl_s: float | None = None) -> NodeRecords:
-        """Returns a node's records. A node with a host name as address has no TXT records, because a CNAME cannot be together with other
+        """Returns a node's records. A node with a host name as address has no TXT records, because a CNAME cannot coexist with other
         records (RFC 1034 section 3.6.2)."""
         ttl_s = self._settings.node_ttl_s if ttl_s is None else ttl_s
         addresses = _addresses(node.address, node.tagged_addresses, ttl_s)
@@ -138,7 +141,7 @@ class Zone:
         return NodeRecords(addresses, () if addresses.host else txt_bodies(node.meta, ttl_s))
 
     def without_srv(self, entry: Entry) -> InstanceRecords:
-        """Returns an instance's records of addresses. They depend on the entry alone, as ``View.fragments`` requires."""
+        """Returns an instance's address records. They depend on the entry alone, as ``View.fragments`` requires."""
         instance = entry.value
         assert isinstance(instance, ServiceInstance)
         node, service, status = instance.node, instance.service, instance.status
@@ -156,7 +159,7 @@ class Zone:
         return InstanceRecords(node.name, left_out, max(0, weight), tuple(map(str.lower, service.tags)), addresses)
 
     def instance(self, entry: Entry) -> InstanceRecords:
-        """Returns all records of an instance. Those for SRV questions cost several times as much as the others."""
+        """Returns all records of an instance. The SRV records cost several times as much as the others."""
         records, instance = self.without_srv(entry), entry.value
         assert isinstance(instance, ServiceInstance)
         ports, ttl_s = instance.service.ports, self.service_ttl_s(instance.service.name)
@@ -185,7 +188,7 @@ class Zone:
     def _target(
         self, instance: ServiceInstance, addresses: AddressRecords, ttl_s: float
     ) -> tuple[bytes, tuple[bytes, ...], tuple[bytes, ...]]:
-        """Returns the target of the SRV record, with the target's addresses and texts. An instance with a host name as address has that
+        """Returns the target of the SRV record, with the target's address and TXT records. An instance with a host name as address has that
         host as target. An instance with an IP address of its own, or on a node whose name is not a valid host name, has a name under
         ``addr``. The target of all others is the node."""
         if addresses.host:
@@ -201,8 +204,8 @@ class Zone:
 
 
 def _addresses(text: str, tagged: Mapping[str, str], ttl_s: float) -> AddressRecords:
-    """Returns the address ``text``, and for the other address family the address that is tagged for the LAN. A WAN address, as
-    ``translate_wan_addrs`` gives it, has the one that is tagged for the WAN if there is one."""
+    """Returns the records for the address ``text``, plus the tagged LAN address of the other IP family. If ``text`` is the WAN address, as
+    with ``translate_wan_addrs``, the tagged WAN address of the other family is preferred."""
     if not tagged and len(text) <= _MAX_CACHED:
         return _pack(text, "", "", ttl_s)
     is_wan = tagged.get("wan") == text != tagged.get("lan")
