@@ -1,7 +1,8 @@
-"""Which cluster this member belongs to, and whether a server of it is alive (docs/design/gossip.md, "One pool, one cluster").
+"""Tracks which cluster this gossip member belongs to, and whether a server of that cluster is alive (docs/design/gossip.md, "One pool, one
+cluster").
 
-A server has its cluster in a tag, which its catalog sets. A client chooses one, keeps it over restarts, and shows it in the same tag. So
-all processes of its node use the same servers.
+A server announces its cluster ID in a tag, which its catalog sets. A client chooses a cluster, remembers it across restarts, and announces
+it in the same tag. So all processes of its node use the same servers.
 """
 
 from __future__ import annotations
@@ -22,23 +23,25 @@ from rostra.common.telemetry import troubles
 _log = logging.getLogger("rostra.gossip")
 
 SUCCEEDS_TAG: Final = "succeeds"
-"""The cluster whose clients a server takes over: it was told to join them, and they had no server."""
+"""The tag that names the cluster whose clients a server takes over. The server sets it if it was instructed to join clients that had no
+server."""
 
 
 class Place(Struct, frozen=True):
-    """What this member is. ``is_enough``: it is a server that needs no other one. In the WAN pool, only other datacenters count."""
+    """The properties of this member that decide which servers it needs. ``is_enough`` is true for a server that needs no other server. In
+    the WAN pool, only the servers of other datacenters count."""
 
     datacenter: str
     is_server: bool
     is_enough: bool = False
     is_wan: bool = False
     is_pinned: bool = False
-    """It is a server that keeps its first cluster until it leaves."""
+    """Whether this is a server that keeps its first cluster ID until it leaves."""
 
 
 class Belonging:
-    """Follows the living servers. ``cluster`` is that of this member; empty if it is not known. ``has_addresses``: addresses to join are
-    configured."""
+    """Tracks the alive servers and their clusters. ``cluster`` is this member's cluster ID, or empty if it is unknown. ``has_addresses``
+    says whether join addresses are configured."""
 
     def __init__(self, name: str, place: Place, cluster: str, *, has_addresses: bool) -> None:
         self.place = place
@@ -46,7 +49,8 @@ class Belonging:
         self._name = name
         self._has_addresses = has_addresses
         self._servers: dict[str, str | None] = {}
-        """The tags of the other living servers, by name. None: a version before 0.4. Empty: the server does not know its cluster yet."""
+        """The cluster tag of each other alive server, by name. It is None for a version before 0.4, and empty if the server does not know
+        its cluster yet."""
         self._own_servers: set[str] = set()
         """The names of the servers that had this member's cluster in this run, or that take over its clients."""
         self._succeeds = ""
@@ -55,35 +59,36 @@ class Belonging:
 
     @property
     def tags(self) -> dict[str, str]:
-        """What this member adds to its tags."""
+        """The gossip tags with which this member announces its cluster."""
         if self.place.is_wan or not (self.cluster or self.place.is_server):
             return {}
         return {CLUSTER_TAG: self.cluster} | ({SUCCEEDS_TAG: self._succeeds} if self._succeeds else {})
 
     @property
     def lacks_servers(self) -> bool:
-        """Whether no living server can be of this member's cluster."""
+        """Whether this member needs a server, and no alive server can belong to its cluster."""
         return not self.place.is_enough and not self.possible_servers
 
     @property
     def possible_servers(self) -> set[str]:
-        """The names of the other living servers that can be of this member's cluster."""
+        """The names of the other alive servers that may belong to this member's cluster."""
         return {name for name, tag in self._servers.items() if not (self.cluster and tag and tag != self.cluster)}
 
     @property
     def foreign_servers(self) -> set[str]:
-        """The names of the living servers of other clusters."""
+        """The names of the alive servers of other clusters."""
         return self._servers.keys() - self.possible_servers
 
     def suspect(self, name: str) -> bool:
-        """Takes the suspicion of a member. Returns whether it is a living server, so that ``settle`` must be called."""
+        """Records that a member is suspected. Returns True if it is an alive server; the caller must then call ``settle``."""
         if name not in self._servers:
             return False
         self._changed.set()
         return True
 
     def take(self, member: Member) -> bool:
-        """Takes a change of a member. Returns whether ``settle`` must be called, after the other changes of the same moment."""
+        """Records a change of a member. Returns True if the caller must call ``settle``, after any other changes that arrived at the same
+        time."""
         before = (self._servers.get(member.name, False), self.cluster, len(self._own_servers))
         datacenter, tag = member.tags.get("dc", ""), member.tags.get(CLUSTER_TAG)
         if member.name == self._name:
@@ -105,7 +110,7 @@ class Belonging:
         return True
 
     async def changes_within(self, seconds: float | None) -> bool:
-        """Waits until the servers are not those of the last call. Returns False if the time has passed first."""
+        """Waits until the servers have changed since the last call. Returns False on timeout."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._changed.wait()
@@ -114,8 +119,11 @@ class Belonging:
         return has_changed
 
     def settle(self, *, is_led: bool | None = None, is_restored: bool = False) -> None:
-        """Chooses a client's cluster, and reports a pool that has servers of two clusters. After an explicit or configured join,
-        ``is_led`` says whether any of its addresses responded. ``is_restored``: other servers have just restored its cluster."""
+        """Chooses a client's cluster, and reports a pool that has servers of two clusters.
+
+        After an explicit or configured join, ``is_led`` says whether any of its addresses responded; otherwise it is None. ``is_restored``
+        means that other servers have just restored this member's cluster from a backup.
+        """
         found = Counter(tag for tag in self._servers.values() if tag)
         if found and not self.place.is_server:
             self._choose(min(found, key=lambda tag: (-found[tag], tag)), is_led=bool(is_led), is_restored=is_restored)
@@ -127,7 +135,8 @@ class Belonging:
         self._report()
 
     def take_over(self, members: Iterable[Member]) -> None:
-        """Call it after this member was told to join. If it is a server, clients that have lost all their servers then follow it."""
+        """Makes this server adopt clients that have lost all their servers, by naming their cluster in its tags. Call it after this member
+        was instructed to join. Does nothing on a client."""
         if not (self.place.is_server and self.cluster):
             return
         served = {"", self.cluster, *self._servers.values()}
@@ -162,5 +171,5 @@ class Belonging:
         troubles.report("other_cluster", details, about=strangers[0], source=self)
 
     def end(self) -> None:
-        """The pool has stopped."""
+        """Clears the reported problem, because the pool has stopped."""
         troubles.clear("other_cluster", source=self)

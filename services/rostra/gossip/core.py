@@ -1,7 +1,11 @@
-"""One member of one pool, sans-I/O. Inputs are packets, streams and the time; outputs are packets, streams and events.
+"""The state machine of one member of one gossip pool, without I/O. Inputs are packets, streams and the time; outputs are packets, streams
+and events.
 
-The parts do not depend on each other: ``probe`` detects failures, ``membership`` keeps the state of each member, ``serf`` adds tags,
-status, user events and queries, and ``dissemination`` packs datagrams. This module only passes data between them.
+It has two layers, after HashiCorp's libraries: memberlist's layer implements SWIM, and Serf's layer is built on it. The components do not
+depend on each other: ``probe`` detects failures, ``membership`` keeps the state of each member, ``serf`` adds tags, status, user events and
+queries, and ``dissemination`` packs datagrams. This module only passes data between them.
+
+An *exchange* is a TCP stream that this member opens. A *push-pull* is an exchange of the full member state.
 """
 
 from __future__ import annotations
@@ -55,7 +59,7 @@ from rostra.gossip.wire.versions import OURS, Versions
 from rostra.gossip.wire.work_queue import CooperativeTask, WorkQueue
 
 _JOINS_OF_FOUND_MAX: Final = 8
-"""Nodes that a search has found are not joined while this many joins are under way. One join often brings all the others."""
+"""Nodes that ``search`` has found are not joined while this many joins are in progress. One join often discovers all the other nodes."""
 
 
 class CoreConfig(Struct, frozen=True):
@@ -73,7 +77,8 @@ class CoreConfig(Struct, frozen=True):
     """Whether a key change waits for the driver to store it (``KeyChangeRequested``)."""
 
     incarnation: int = 1
-    """The first incarnation of this run. It should be higher than those of earlier runs, so that nobody takes an old message for news."""
+    """The first incarnation of this run. It should be higher than those of earlier runs, so that no member mistakes an old message for a
+    new one."""
 
 
 class _Exchange(Struct, frozen=True):
@@ -84,8 +89,11 @@ class _Exchange(Struct, frozen=True):
 
 
 class Core:
-    """The inputs are ``receive_…``, ``on_…``, ``tick`` and the commands. After each input, call ``take`` for the effects to perform, and
-    call ``tick`` again at ``deadline`` at the latest. Invalid input from a peer never raises an error: it is counted in ``refused``."""
+    """One gossip member.
+
+    The inputs are ``receive_…``, ``on_…``, ``tick`` and the commands. After each input, call ``take`` for the effects to perform, and call
+    ``tick`` no later than ``deadline``. Invalid input from a peer never raises an error: it is counted in ``refused``.
+    """
 
     def __init__(self, config: CoreConfig, envelope: Envelope, rng: random.Random, now: float) -> None:
         timing = config.timing
@@ -141,7 +149,8 @@ class Core:
             self.membership.deadline,
             self.namesakes.deadline,
             self.serf.deadline,
-            # Without broadcasts, the process does not wake up five times a second. The first broadcast after a quiet time is sent at once.
+            # Without broadcasts, the process does not wake up five times a second. The first broadcast after a quiet time is sent
+            # immediately.
             math.inf if self._dissemination.is_idle else self._gossip_at,
             self._push_pull_at,
             self._reap_at,
@@ -161,7 +170,7 @@ class Core:
 
     @property
     def is_udp_blocked(self) -> bool:
-        """Whether the probes of this member are answered only over TCP."""
+        """Whether the probes of this member get responses only over TCP."""
         return self._prober.udp.is_blocked
 
     def _fellow_servers(self) -> list[Address]:
@@ -252,7 +261,7 @@ class Core:
     # Streams
 
     def receive_stream(self, message: StreamMessage, now: float) -> bytes | None:
-        """Handles a message from a stream. Returns the bytes to answer on the same stream, or None."""
+        """Handles a message from a stream. Returns the response to send on the same stream, or None."""
         if self.is_finished:
             return None
         try:
@@ -264,7 +273,7 @@ class Core:
         return None if response is None else self._sealed(response, dialled=False)
 
     def refuse_stream(self, error: WireError) -> bytes | None:
-        """Counts a stream that could not be read. Returns the bytes to answer, or None. Only problems with encryption are answered."""
+        """Counts a stream that could not be read. Returns the response to send, or None. Only encryption problems get a response."""
         self.refused[error.reason] += 1
         if error.reason in (Reason.ENCRYPTED, Reason.NOT_ENCRYPTED, Reason.WRONG_KEY):
             return self._sealed(Err(error=error.detail or "no key of this pool decrypts the stream"), dialled=False)
@@ -316,7 +325,8 @@ class Core:
     # Push-pulls
 
     def _begin(self, steps: CooperativeTask[object], size: int, now: float) -> None:
-        """Adds a task and runs its first turn, so that short work is complete when the call returns. ``tick`` runs the other turns."""
+        """Queues a merge and runs its first slice, so that a short merge is complete when this call returns. ``tick`` runs the remaining
+        slices."""
         self._merges.add(steps, size, now)
         self._continue_merges(now)
 
@@ -325,7 +335,7 @@ class Core:
         self._forward_events(now)
 
     def _merge(self, remote: PushPull, *, ignore_old_events: bool) -> CooperativeTask[str]:
-        """Applies a push-pull. Returns an error text; empty: it was applied."""
+        """Applies a push-pull. Returns an error text, or an empty string on success."""
         try:
             yield from merge(remote, self.membership, self.serf, self.refused, ignore_old_events=ignore_old_events)
         except WireError as error:
@@ -360,7 +370,7 @@ class Core:
     # Time
 
     def tick(self, now: float) -> None:
-        """Does what is due at ``now``. An early call does no harm."""
+        """Performs the work that is due at ``now``. An early call does no harm."""
         if self.is_finished:
             return
         self._probe_output(self._prober.tick(now), now)
@@ -395,7 +405,7 @@ class Core:
         self._output.packets += [self._dissemination.alone(send.address, send.messages[0]) for send in self.namesakes.tick(now)]
         self._output.events += self.namesakes.take_events()
         if was_displaced and not self.membership.is_displaced:
-            self.serf.announce_join(now)  # some may have applied the leave intent of the other process to this one
+            self.serf.announce_join(now)  # some members may have applied the leave intent of the other process to this one
 
     def _reap(self, now: float) -> None:
         """Removes members that have been gone for long enough or that are to be pruned."""
@@ -423,24 +433,25 @@ class Core:
         return self._open(_Exchange(ExchangeKind.JOIN, address, ignore_old_events), self._state(join=True), now)
 
     def search(self, name: str, address: Address) -> None:
-        """Pings a node that is not a member, and joins it if it answers. The ping has the name, so that a node of another pool that has
-        the address now is not joined."""
+        """Pings a node that is not a member, and joins it if it responds. The ping carries the name, so that a node of another pool that
+        now has the address is not joined."""
         if self.serf.members.member(name) is None and address.is_usable and self._departure is None:
             self._output.packets.append(self._dissemination.alone(address, self._prober.search(name, address)))
 
     def prefer(self, name: str, node_id: str, host: str, now: float) -> None:
-        """Gives the name to the process with this node ID, if it is alive and a second one has the name. Among copies, ``host`` decides."""
+        """Resolves a name conflict in favour of the process with this node ID, if it is alive. If both processes have that ID, because one
+        runs on a copy of the other's data directory, the one at ``host`` wins."""
         self.namesakes.prefer(name, node_id, host, now)
         self._forward_events(now)
 
     def follow_restore(self, cluster: str, own: Collection[str], others: Collection[str], now: float) -> bool:
-        """As ``RestoredCluster.follow``."""
+        """Returns whether this client may switch to servers that have restored its cluster (see ``RestoredCluster.follow``)."""
         may_switch = self._restored.follow(cluster, own, others, now)
         self._forward_events(now)
         return may_switch
 
     def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
-        """Lists an unknown member as failed. With port 0, nothing is sent to its address."""
+        """Adds a member that gossip does not know, but the catalog does, as failed. With port 0, nothing is sent to its address."""
         self.serf.recall(name, address, tags, now)
         self._forward_events(now)
 
@@ -448,7 +459,7 @@ class Core:
         """Starts a graceful leave; ``LeaveProgress`` events report each step. A second call has no effect."""
         if self._departure is not None or self.is_finished:
             return
-        if self.membership.is_displaced:  # the pool would take the other process for left
+        if self.membership.is_displaced:  # another process has this name, and the pool would mark that one as left
             self.is_finished = True
             self._output.events.append(LeaveProgress(LeaveStep.DONE))
             return
@@ -461,7 +472,7 @@ class Core:
         self._forward_events(now)
 
     def force_leave(self, name: str, now: float, *, prune: bool, known_elsewhere: bool = False) -> None:
-        """Announces on behalf of a member that it leaves. A living member refutes this; for this member's own name, nothing is sent. With
+        """Announces on behalf of a member that it leaves. An alive member refutes this; for this member's own name, nothing is sent. With
         ``prune``, a member that is gone has been removed when this returns. Raises ``NotFound`` for an unknown name, unless it is
         ``known_elsewhere``."""
         if name == self.config.name:

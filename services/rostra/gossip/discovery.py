@@ -1,4 +1,5 @@
-"""Finds and joins the pool: first over the configured addresses, then over the peers of the last run. Finds new servers if all are gone."""
+"""Finds and joins a gossip pool at startup: first through the configured addresses, then through the peers remembered from the last run.
+Later, joins the configured addresses again whenever no server is alive."""
 
 from __future__ import annotations
 
@@ -19,17 +20,19 @@ _log = logging.getLogger("rostra.gossip")
 
 _PARALLEL_JOINS: Final = 8
 HEAD_START_S: Final = 1.0
-"""How long the known peers wait for the first attempt with the configured addresses. A silent address takes 10 s to fail."""
+"""How long joining the remembered peers is delayed for the first attempt with the configured addresses. The delay is limited because an
+address that does not respond takes 10 s to fail."""
 SPREAD_S: Final = 0.1
-"""Seconds for each living member over which the attempts to find a server are spread. So a pool of any size makes about 20 a second at
-most. The first one that succeeds brings the servers to all members."""
+"""Attempts to find a server are spread randomly over this time multiplied by the number of alive members. So a pool of any size makes at
+most about 20 attempts a second. The first one that succeeds makes the servers known to all members."""
 
 
 class DiscoverySettings(Struct, frozen=True):
-    """Addresses to join.
+    """The addresses to join.
 
-    ``peers``: members known in the last run. ``start``: if none of these responses, the pool ends with an error. ``retry``: tried until one
-    answers. Without ``retry``, the known peers are tried again every ``pause_s`` seconds.
+    - ``peers``: the members known in the last run.
+    - ``start``: tried once. If none of them responds, the pool stops with an error.
+    - ``retry``: tried until one responds. Without it, ``peers`` are tried again every ``pause_s`` seconds.
     """
 
     peers: Sequence[str]
@@ -45,7 +48,7 @@ class Join(Protocol):
 
 
 class Surroundings(Protocol):
-    """What the search needs of its pool."""
+    """The part of the pool that discovery needs."""
 
     @property
     def has_others(self) -> bool:
@@ -53,20 +56,20 @@ class Surroundings(Protocol):
 
     @property
     def lacks_servers(self) -> bool:
-        """Whether no server is alive that this member needs."""
+        """Whether this member needs a server, and none is alive."""
 
     @property
     def population(self) -> int:
-        """The number of living members."""
+        """The number of alive members."""
 
     def attempted(self, answered: bool) -> None:
-        """Takes the result of an attempt with the configured addresses."""
+        """Records the result of an attempt with the configured addresses."""
 
     def seek_unheard(self) -> None:
-        """Joins some missing members of the last run, if they answer to their names."""
+        """Pings some members of the last run that have not been seen in this one, and joins those that respond under their names."""
 
     async def servers_change_within(self, seconds: float | None) -> bool:
-        """Waits until a server comes or goes. Returns False if the time has passed first."""
+        """Waits until a server appears or disappears. Returns False on timeout."""
 
 
 class PoolDiscovery:
@@ -89,8 +92,11 @@ class PoolDiscovery:
         self._is_led = False
 
     async def find(self, search: DiscoverySettings) -> None:
-        """Joins the pool. Raises ``Unavailable`` if no ``start`` address answers, or if the attempts of ``retry`` are used up and no known
-        peer has answered. A member that returns also gets the events that it has missed."""
+        """Joins the pool. A member that returns after a restart also gets the events that it has missed.
+
+        Raises ``Unavailable`` if no ``start`` address responds, or if the attempts of ``retry`` are used up and no known peer has
+        responded.
+        """
         is_new = not search.peers
         if search.start:
             results = await self._join(search.start, ignore_old_events=is_new)
@@ -113,7 +119,8 @@ class PoolDiscovery:
             returning.cancel()
 
     async def keep_servers(self, search: DiscoverySettings) -> None:
-        """Tries the configured addresses again whenever no server is alive. Runs until cancelled; returns if there are none."""
+        """Tries the configured addresses again whenever no server is alive. Runs until cancelled; returns immediately if no addresses are
+        configured."""
         addresses = (*search.start, *(search.retry.addresses if search.retry else ()))
         longest_s = search.retry.interval_s if search.retry else search.pause_s
         pause_s = 0.0
@@ -135,8 +142,11 @@ class PoolDiscovery:
         self._around.attempted(answered)
 
     async def _return(self, search: DiscoverySettings) -> bool:
-        """Returns whether this member is back in its pool. If the configuration leads to servers, no remembered address is joined blindly:
-        it may belong to another cluster now, and the two pools would merge."""
+        """Rejoins the peers of the last run, and returns whether this member is back in its pool.
+
+        If the configured addresses lead to servers, no remembered address is joined without checking its name. It may belong to another
+        cluster now, and the two pools would merge.
+        """
         if not search.peers:
             return False
         if search.retry is not None:
@@ -149,7 +159,7 @@ class PoolDiscovery:
         return await self._join_known_peers(search.peers)
 
     async def _join_known_peers(self, peers: Sequence[str]) -> bool:
-        """Tries known peers, a few at a time, until one answers."""
+        """Tries known peers, a few at a time, until one responds."""
         shuffled = self._rng.sample(peers, len(peers))
         for start in range(0, len(shuffled), _PARALLEL_JOINS):
             if start and self._is_led and not self._around.lacks_servers:

@@ -1,4 +1,4 @@
-"""The asyncio shell around one ``Core``: passes it packets, streams and the time, and performs its effects.
+"""Runs one gossip state machine (``Core``) on asyncio: passes it packets, streams and the time, and performs the I/O that it requests.
 
 The core needs no lock: all its methods are called on the one event loop, never across an await. Datagrams are passed to the core directly.
 Their only queue is the buffer of the socket, which is bounded and drops datagrams when it is full.
@@ -116,7 +116,7 @@ class Driver:
     def _input(self, step: Callable[[float], None]) -> None:
         try:
             self.command(step)
-        except Exception as error:  # a broken invariant: ``run`` ends with it
+        except Exception as error:  # a bug: ``run`` raises it
             if not self._failure.done():
                 self._failure.set_exception(error)
 
@@ -142,7 +142,7 @@ class Driver:
     def _arm_timer(self) -> None:
         deadline = self._core.deadline
         if deadline in (self._timer_at, math.inf):
-            return  # a timer that is left does no harm
+            return  # a leftover timer is harmless
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._loop.call_at(deadline, self._on_timer)
@@ -243,6 +243,6 @@ class Driver:
 
 
 async def _write(writer: asyncio.StreamWriter, data: bytes) -> None:
-    """Raises ``OSError`` if the connection is lost."""
+    """Writes and drains the data. Raises ``OSError`` if the connection is lost."""
     write_if_open(writer, data)
     await writer.drain()

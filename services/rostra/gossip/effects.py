@@ -1,4 +1,4 @@
-"""The effects that the core asks its driver to perform: events, datagrams, streams."""
+"""The effects that the I/O-free gossip core returns for its driver to perform: events, datagrams and streams."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ class ExchangeKind(enum.Enum):
 
 
 class OpenStream(NamedTuple):
-    """Connect to ``address``, write ``data``, read one message, and call ``on_stream_response`` or ``on_stream_failure``."""
+    """A request to the driver: connect to ``address``, write ``data``, read one message, and call ``on_stream_response`` or
+    ``on_stream_failure``. ``exchange`` identifies the stream in those calls."""
 
     exchange: int
     kind: ExchangeKind
@@ -34,7 +35,7 @@ class OpenStream(NamedTuple):
 
 
 class ExchangeDone(Struct, frozen=True):
-    """A stream that this member opened has ended. ``error`` is empty on success."""
+    """A stream that this member opened has finished. ``error`` is empty on success."""
 
     exchange: int
     kind: ExchangeKind
@@ -49,7 +50,7 @@ class Output(Struct):
     """The effects that the driver must perform, in field order; within each list, in the order of the list."""
 
     events: list[CoreEvent] = field(default_factory=list)
-    """1. Report these. First, because new keys must be on disk before a response confirms that they are installed."""
+    """1. Report these. They come first, because new keys must be on disk before a response confirms that they are installed."""
 
     packets: list[SendPacket] = field(default_factory=list)
     """2. Send these."""

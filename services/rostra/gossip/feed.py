@@ -40,7 +40,7 @@ class Feed(Generic[T]):
 
 
 class FeedSubscription(AsyncIterator[T]):
-    """Yields all items in the order of publication. If more items wait than the queue holds, iteration ends with ``Resync``."""
+    """Yields all items in the order of publication. If more items wait than the queue holds, the iteration raises ``Resync``."""
 
     def __init__(self, feed: Feed[T], queue_max: int) -> None:
         self._feed = feed

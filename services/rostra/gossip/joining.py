@@ -1,4 +1,4 @@
-"""Parses and resolves join addresses, and retries a join until it succeeds."""
+"""Parses and resolves the addresses for joining a gossip pool, and retries a join until it succeeds."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FIRST_RETRY_S: Final = 1.0
 ONLY_ITSELF: Final = "only this member is there"
 REFUSED: Final = "Connection refused"
 FOUND_JOINS: Final = 16
-"""Of the addresses that a look-up finds, so many are tried in one attempt: a tag may be on thousands of machines."""
+"""The most addresses from an auto-join lookup that are tried in one attempt. A cloud tag may match thousands of machines."""
 
 
 class JoinResult(Struct, frozen=True):
@@ -59,22 +59,25 @@ async def resolve(text: str, default_port: int) -> list[Address]:
 
 
 class RetryJoin(Struct, frozen=True):
-    """Retries to join one of ``addresses`` at start. Gives up after the time that ``attempts`` attempts take at intervals of
-    ``interval_s`` (0: never gives up); then the pool ends with an error. A ``LookUp`` among the addresses runs at each attempt."""
+    """The settings for retrying the initial join until one of ``addresses`` responds.
+
+    The join gives up after the time that ``attempts`` attempts would take at intervals of ``interval_s``, and the pool then stops with an
+    error. With 0 attempts it never gives up. An auto-join entry (``LookUp``) among the addresses is evaluated at each attempt.
+    """
 
     addresses: Sequence[str] = ()
     interval_s: float = 30.0
     attempts: int = 0
     may_stay_alone: bool = False
-    """This member is the only expected server, so addresses that all lead to itself are no failure."""
+    """This member is the only expected server, so addresses that all lead to itself do not count as a failure."""
     awaits_others: bool = False
-    """The servers may start in any order, so a refused connection is no fault during ``FIRST_START_S``."""
+    """The servers may start in any order, so a refused connection is expected during ``FIRST_START_S``."""
 
 
 async def join_once(
     addresses: Sequence[str], join: Callable[[Sequence[str]], Awaitable[list[JoinResult]]], pool: str, rng: random.Random
 ) -> str:
-    """Runs the look-ups, and joins all addresses. Returns why none has answered; empty if one has."""
+    """Runs the auto-join lookups, and joins all addresses. Returns an empty string if any join succeeded, and the errors otherwise."""
 
     async def join_found(finder: Finder) -> list[JoinResult]:
         try:
@@ -101,8 +104,8 @@ async def join_persistently(
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     on_attempt: Callable[[bool], None] = lambda answered: None,
 ) -> None:
-    """Retries until one address is joined, with exponential backoff up to ``interval_s``. Jitter prevents that a fleet that starts at the
-    same time also retries at the same time. The short early intervals add attempts: they do not shorten the total time before giving up."""
+    """Retries until one address is joined, with exponential backoff up to ``interval_s``. Jitter keeps a fleet that starts at the same time
+    from also retrying at the same time. The short early intervals add attempts: they do not shorten the total time before giving up."""
     attempt, waited_s, pause_s = 0, 0.0, min(FIRST_RETRY_S, retry.interval_s)
     clock = asyncio.get_running_loop().time
     quiet_until = clock() + (FIRST_START_S if retry.awaits_others else 0.0)

@@ -1,4 +1,8 @@
-"""The keyring operations of a cluster whose log has the gossip keys. The servers answer, and judge the token of the present task."""
+"""Keyring operations for a secure cluster, whose gossip keys are stored in the Raft log instead of being spread by gossip.
+
+The operations are sent to a server's catalog, which authorizes them with the current caller's token. Members fetch the keys from the
+servers.
+"""
 
 from __future__ import annotations
 
@@ -20,21 +24,23 @@ AskCatalog = Callable[[Callable[[aio.Channel], Awaitable[SecretsStatus]]], Await
 
 
 class KeptKeys:
-    """``ask_catalog`` calls its argument with the channel to a catalog. Both pools have the same keys; ``pool`` chooses who is counted."""
+    """The gossip keys in the Raft log. ``ask_catalog`` calls its argument with a channel to a catalog. The LAN and WAN pools have the same
+    keys, so ``pool`` only selects which members are counted."""
 
     def __init__(self, ask_catalog: AskCatalog) -> None:
         self._ask_catalog = ask_catalog
-        self._changing = asyncio.Lock()  # a caller may change both pools at once; the second change then finds nothing to do
+        self._changing = asyncio.Lock()  # a caller may change both pools concurrently; the second change then finds nothing to do
 
     async def are_in_log(self) -> bool:
-        """For a node that has not fetched keys from the log yet. False if no server tells."""
+        """Whether the Raft log holds the gossip keys. It is for a node that has not fetched them yet. False if no server responds."""
         try:
             return (await self._status()).epoch > 0
         except RostraError:
             return False
 
     async def list_keys(self, pool: str) -> KeyringResult:
-        """A member that has not followed the last step counts for no key."""
+        """Returns the keys, with the number of members that have them. A member that has not fetched the latest change is counted for no
+        key."""
         status = await self._status()
         members, keys = _living(status, pool), [encode_key(key) for key in status.gossip_keys]
         count = sum(member.has_keys for member in members)

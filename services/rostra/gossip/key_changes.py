@@ -16,11 +16,12 @@ from rostra.gossip.wire.keyring import Keyring
 _log = logging.getLogger("rostra.gossip")
 
 _WAITING_MAX: Final = 32
-"""Further key queries are refused while so many wait for the disk."""
+"""Further key queries are refused while this many are waiting for the disk."""
 
 
 class KeyChanges:
-    """Performs one change at a time, because each starts from the result of the previous one. ``finish`` is ``Core.finish_key_change``."""
+    """Performs one change at a time, because each starts from the result of the previous one. The changes arrive as Serf queries.
+    ``finish`` (``Core.finish_key_change``) applies a change and responds to its query."""
 
     def __init__(self, persistence: Persistence, finish: Callable[[KeyChangeRequested, str], None]) -> None:
         self._persistence = persistence
@@ -53,7 +54,7 @@ class KeyChanges:
 
     async def _prepare(self, keyring: Keyring, change: KeyChangeRequested) -> str:
         """Stores the keys that result from the change. Returns the reason for a failure, or an empty string."""
-        if keyring.is_private:  # it has become private while the query was waiting
+        if keyring.is_private:  # the keyring came under the servers' control while the query was waiting
             return "this member now gets its keys from the servers"
         changed = Keyring(keyring.keys)
         response = apply_key_request(change.operation, change.request, changed)

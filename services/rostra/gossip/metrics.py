@@ -33,7 +33,8 @@ _COUNTERS: Final = {
 
 
 class PoolMetrics:
-    """Counts the events of one pool. It remembers a failed member until its next change; the last one is its removal."""
+    """Counts the events of one pool. It remembers a failed member until its next change, which at the latest is its removal, in order to
+    count flaps."""
 
     def __init__(self) -> None:
         self._failed_at: dict[str, float] = {}

@@ -1,4 +1,7 @@
-"""Reports the trouble ``namesake``: at the node that it concerns, and at the servers, since that node may be of an older version."""
+"""Reports a name conflict, in which two processes claim to be the same node, as the persistent problem (trouble) ``namesake``.
+
+The affected node reports it, and so do the servers, because that node may run an older version.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from rostra.gossip.swim.namesakes import Namesake
 
 
 def report_namesake(event: Namesake, own_name: str, own_tags: Mapping[str, str]) -> None:
-    """Begins or ends the trouble for an event of the LAN pool."""
+    """Reports or clears the trouble for a name conflict event of the LAN pool."""
     holder, rival = event.holder, event.rival
     if not event.lasts:
         troubles.clear("namesake", source=rival)

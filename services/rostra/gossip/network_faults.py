@@ -1,4 +1,5 @@
-"""Notices faults of this machine's network that gossip survives, and that would therefore stay unseen."""
+"""Detects network faults of this machine that gossip survives and that would therefore go unnoticed: blocked UDP, and the loss of the
+advertised address. They are reported as persistent problems (troubles) in ``rostra status``."""
 
 from __future__ import annotations
 
@@ -12,11 +13,12 @@ from rostra.common.telemetry import troubles
 from rostra.gossip.wire.address import Address
 
 LOOK_S: Final = 3.0
-"""Least time between two looks at the machine's addresses."""
+"""Minimum time between two checks of the machine's addresses."""
 
 
 class NetworkFaults:
-    """Reports the troubles of one pool. ``address`` is the advertised one. Behind NAT the machine never has it, and so cannot lose it."""
+    """Reports the network faults of one pool. ``address`` is the advertised address. Behind NAT the machine never has that address, so its
+    absence is not reported."""
 
     def __init__(self, pool: str, address: Address) -> None:
         self._pool = pool.upper()
@@ -25,7 +27,7 @@ class NetworkFaults:
         self._looked_at = -math.inf
 
     def look(self, now: float, *, is_udp_blocked: bool) -> None:
-        """Call it at each tick of the pool."""
+        """Reports or clears the faults. Call it at each tick of the pool."""
         if is_udp_blocked:
             troubles.report("udp_blocked", f"The {self._pool} pool of this node is at {self._address}.", source=self)
         else:
@@ -41,7 +43,7 @@ class NetworkFaults:
             troubles.report("address_lost", f"The {self._pool} pool knows this node at {self._address.host}.", source=self)
 
     def end(self) -> None:
-        """The pool has stopped."""
+        """Clears the reported faults, because the pool has stopped."""
         for kind in ("udp_blocked", "address_lost"):
             troubles.clear(kind, source=self)
 
@@ -57,7 +59,8 @@ def has_address(host: str) -> bool | None:
 
 
 def other_source(bound: str, target: str) -> str:
-    """The address from which the machine connects to ``target``, if that is not the ``bound`` one; else empty. Sends nothing."""
+    """Returns the source address from which the machine would connect to ``target``, or an empty string if that is the ``bound`` one. Sends
+    nothing."""
     own = ipaddress.ip_address(bound)
     if own.is_unspecified or own.is_loopback:
         return ""

@@ -1,4 +1,5 @@
-"""Decides when the files of a pool are read and written, and handles failures. ``storage`` defines their content."""
+"""Decides when the files of a gossip pool (its keyring and its known peers) are read and written, and handles failures. ``storage`` defines
+their content."""
 
 from __future__ import annotations
 
@@ -73,7 +74,7 @@ class Persistence:
             await asyncio.sleep(_PEERS_EVERY_S)
 
     async def save_peers(self) -> None:
-        """Writes the known peers. A stalled disk delays neither a leave nor a stop for long."""
+        """Writes the known peers. Waits only briefly, so that a stalled disk cannot block a leave or a stop."""
         if self._storage is not None:
             await asyncio.wait([self.start_saving_peers()], timeout=_PATIENCE_S)
 
@@ -81,7 +82,7 @@ class Persistence:
         return _in_order(partial(self._write, self._peers()))
 
     def _write(self, peers: KnownPeers) -> None:
-        """Logs a failed write instead of raising: a full disk must not end the membership in the pool."""
+        """Logs a failed write instead of raising: a full disk must not take this member out of the pool."""
         try:
             if self._storage is not None:
                 self._storage.save_peers(peers)

@@ -1,4 +1,8 @@
-"""Public interface of one gossip pool: members and their changes, join, leave, user events, queries, keyring."""
+"""The public interface of one gossip pool: members and their changes, join, leave, user events, queries and the keyring.
+
+``Pool`` connects the I/O-free protocol (``Core``) with its sockets, its files, the initial join, and the tracking of this member's cluster.
+A *push-pull* is an exchange of the full member state with one other member.
+"""
 
 from __future__ import annotations
 
@@ -61,10 +65,10 @@ _log = logging.getLogger("rostra.gossip")
 _START_S: Final = 5.0
 _REPORT_REFUSALS_EVERY_S: Final = 60.0
 _REMEMBER_S: Final = 3600.0
-"""How long the address of a member of the last run is kept if nothing is heard of the member."""
+"""How long the address of a member from the last run is remembered if that member is not seen in this run."""
 _SOUGHT_UNHEARD: Final = 8
 _FIRST_INCARNATION_MAX: Final = 1 << 31
-"""Half of what the wire can express: refutations need higher ones."""
+"""Half of the wire format's range, which leaves room for the higher incarnations of refutations."""
 
 
 class PoolConfig(Struct, frozen=True):
@@ -86,7 +90,7 @@ class PoolConfig(Struct, frozen=True):
     timing: Timing = LAN
     keys: Sequence[bytes] = ()
     has_private_keys: bool = False
-    """As after ``Pool.set_keys``."""
+    """Whether the keys come from the servers, so that Serf's key queries are ignored, as after ``Pool.set_keys``."""
 
     verify_incoming: bool = True
     verify_outgoing: bool = True
@@ -102,7 +106,7 @@ class PoolConfig(Struct, frozen=True):
     """If another process claims this member's name, start a vote, and stop if this member loses it. Serf does this, Consul does not."""
 
     start_join: Sequence[str] = ()
-    """Join one of these addresses at start. If none answers, the pool ends with an error."""
+    """Join one of these addresses at start. If none responds, the pool stops with an error."""
 
     retry_join: RetryJoin | None = None
     storage: PoolStorage | None = None
@@ -112,7 +116,7 @@ class PoolConfig(Struct, frozen=True):
     """Join the known peers at start even if the last run ended with a graceful leave."""
 
     place: Place | None = None
-    """None: this member needs no servers, and belongs to no cluster."""
+    """This member's datacenter and whether it is a server. With None, it needs no servers and belongs to no cluster."""
 
 
 class PoolWatch(Struct, frozen=True):
@@ -135,7 +139,7 @@ class Pool:
         self._keyring: Keyring | None = None
         self._known = KnownPeers()
         self._unheard: dict[str, str] = {}
-        """The members of the last run that this run has not heard of: host:port by name."""
+        """The host:port, by name, of the members from the last run that have not been seen in this run."""
         self._running: tuple[Core, Driver] | None = None
         self._on_member_change = on_member_change
         self._changes: Feed[MemberChange] = Feed()
@@ -153,7 +157,7 @@ class Pool:
         known = self._persistence.load_peers() if self._is_pinned else self._known
         self.pinned_cluster = known.pinned_cluster
         self._keeps_cluster = False
-        """The server has left the pool, but not Raft."""
+        """Whether this server has left the pool but is still a Raft member, and so must keep its pinned cluster ID."""
         self.stays_out = False
         """An operator has taken this member out of the pool, and it has met no other member since."""
 
@@ -162,7 +166,7 @@ class Pool:
         caller did not."""
         if self._sockets is None:
             self._known = self._persistence.load_peers()
-            is_server = self.config.place is not None and self.config.place.is_server  # it returns after Ctrl-C, to keep the quorum
+            is_server = self.config.place is not None and self.config.place.is_server  # a server rejoins after Ctrl-C, to keep the quorum
             self.stays_out = (self._known.stays_out or (self._known.has_left and not is_server)) and not self.config.rejoins_after_leave
             keys = self._persistence.load_keys(self.config.keys)
             self._keyring = Keyring(keys, is_private=self.config.has_private_keys) if keys else None
@@ -257,7 +261,7 @@ class Pool:
 
     @property
     def joined_cluster(self) -> str:
-        """Empty if it is not known."""
+        """The ID of the cluster that this member belongs to, or an empty string if it is unknown."""
         return self._belonging.cluster if self._belonging is not None else ""
 
     @property
@@ -267,7 +271,7 @@ class Pool:
 
     @property
     def population(self) -> int:
-        """The number of living members."""
+        """The number of alive members."""
         return self._core.serf.members.alive_count
 
     @property
@@ -331,7 +335,7 @@ class Pool:
 
     @property
     def health_score(self) -> int | None:
-        """None until the pool runs."""
+        """This member's Lifeguard health score, where 0 is healthy. None until the pool runs."""
         return self._core.awareness.score if self.ready.is_set() else None
 
     def refused(self) -> dict[str, int]:
@@ -353,7 +357,7 @@ class Pool:
 
     async def leave(self, *, stays_out: bool = False, keeps_cluster: bool = False) -> None:
         """Leaves the pool gracefully, so that other members see this one as left. After it returns, ``run`` may be cancelled. With
-        ``stays_out``, no later run returns to the known peers. With ``keeps_cluster``, the next run has the same pin."""
+        ``stays_out``, no later run rejoins the known peers. With ``keeps_cluster``, the next run stays pinned to the same cluster ID."""
         self._keeps_cluster = keeps_cluster
         self.stays_out |= stays_out
         self._driver.command(self._core.leave)
@@ -361,22 +365,26 @@ class Pool:
         await self._persistence.save_peers()
 
     def force_leave(self, name: str, *, prune: bool = False, known_elsewhere: bool = False) -> None:
-        """Marks a failed member as left; with ``prune``, also removes its record. A living member refutes this. Raises ``NotFound`` for an
+        """Marks a failed member as left; with ``prune``, also removes its record. An alive member refutes this. Raises ``NotFound`` for an
         unknown name, unless it is ``known_elsewhere``."""
         self._driver.command(lambda now: self._core.force_leave(name, now, prune=prune, known_elsewhere=known_elsewhere))
 
     def search(self, name: str, host: str) -> None:
-        """Joins the node of this name if it answers a ping at ``host``: on its port of the last run, or else on this member's port."""
+        """Joins the node of this name if it responds to a ping at ``host``: on its port of the last run, or else on this member's port."""
         if _is_member_name(name):
             self._driver.command(lambda _: self._core.search(name, self._last_address(name, host, self.address.port)))
 
     def prefer(self, name: str, node_id: str, host: str) -> None:
-        """Gives the name to the process with this node ID, if it is alive and a second one has the name. Among copies, ``host`` decides."""
+        """Resolves a name conflict in favour of the process with this node ID, if it is alive. If both processes have that ID, because one
+        runs on a copy of the other's data directory, the one at ``host`` wins."""
         self._driver.command(lambda now: self._core.prefer(name, node_id, host, now))
 
     def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None:
-        """Lists an unknown member as failed. It is tried again only if it was a member at ``host`` in the last run: a restored backup can
-        have the nodes of another pool, which must not merge with this one."""
+        """Adds a member that gossip does not know, but the catalog does, as failed.
+
+        Gossip tries to reconnect to it only if it was a member at ``host`` in the last run. A restored backup can contain the nodes of
+        another pool, which must not merge with this one.
+        """
         if _is_member_name(name):
             self._driver.command(lambda now: self._core.recall(name, self._last_address(name, host, 0), tags, now))
 
@@ -390,7 +398,7 @@ class Pool:
 
     def query(self, request: QueryRequest) -> QueryRun:
         """Sends a query to every member. Iterate over the result for the responses."""
-        if self._core.is_finished:  # its timers have stopped, so the query would never end
+        if self._core.is_finished:  # its timers have stopped, so the query would never time out
             raise NotReady(f"this node has left the {self.config.pool.upper()} pool")
         key = self._driver.command(lambda now: self._core.ask(request, now))
         run = self._asked[key] = QueryRun()
@@ -399,7 +407,8 @@ class Pool:
     async def change_keys(
         self, operation: KeyOperation, key: bytes = b"", *, relay_factor: int = 0, only: Sequence[str] = ()
     ) -> KeyringResult:
-        """Installs, uses or removes a key on every member, including this one. ``only``: as in ``QueryRequest``."""
+        """Installs, uses or removes a key on every member, including this one. If ``only`` is not empty, only the members that it names get
+        the change."""
         if self._own_keyring().is_private and not only:
             raise Conflict("the servers keep the gossip keys of this cluster, and they do not travel in gossip")
         asked = set(only) or {member.name for member in self.members() if member.status is MemberStatus.ALIVE}
@@ -451,16 +460,16 @@ class Pool:
             del self._exchanges[number]
 
     def attempted(self, answered: bool) -> None:
-        """As ``Surroundings.attempted``; also for the addresses of an operator."""
+        """Records the result of a join with configured addresses, or with addresses that an operator gave."""
         self._settle_cluster(is_led=answered)
 
     def seek_unheard(self) -> None:
-        """As ``Surroundings.seek_unheard``."""
+        """Pings some members of the last run that have not been seen in this one, and joins those that respond."""
         for name in self._rng.sample(sorted(self._unheard), min(len(self._unheard), _SOUGHT_UNHEARD)):
             self.search(name, self._unheard.get(name, "").rpartition(":")[0].strip("[]"))
 
     async def servers_change_within(self, seconds: float | None) -> bool:
-        """As ``Surroundings.servers_change_within``."""
+        """Waits until a server appears or disappears. Returns False on timeout."""
         assert self._belonging is not None
         return await self._belonging.changes_within(seconds)
 
@@ -478,7 +487,7 @@ class Pool:
             self._persistence.start_saving_peers()
         own = self.local_member().tags
         if (tags := {**own, **self._belonging.tags}) != own:
-            with contextlib.suppress(BadRequest):  # an operator has filled the tags; the views then compare the Hellos of the servers
+            with contextlib.suppress(BadRequest):  # the user's tags leave no room; the views then check the servers' Hello messages
                 self.set_tags(tags)
 
     def _follow_restore(self, belonging: Belonging) -> bool:
@@ -488,7 +497,8 @@ class Pool:
         return self._driver.command(lambda now: self._core.follow_restore(belonging.cluster, own, others, now))
 
     def _last_address(self, name: str, host: str, default_port: int) -> Address:
-        """``host`` with the port that the member had there in the last run. The unspecified address if ``host`` is no IP address."""
+        """Returns ``host`` with the port that the member had there in the last run, or else with ``default_port``. Returns the unspecified
+        address if ``host`` is not an IP address."""
         last_host, _, port = self._unheard.get(name, "").rpartition(":")
         try:
             address = Address.parse(host, default_port)
@@ -508,7 +518,7 @@ class Pool:
             advice = "Ctrl-C on a client agent is a leave too. To return, run rostra join, or restart with -rejoin."
             _log.warning("this node does not rejoin its former peers after rostra leave", extra={"pool": config.pool, "advice": advice})
         retry = config.retry_join
-        if retry is not None and (known.cluster or known.members):  # this is no first start
+        if retry is not None and (known.cluster or known.members):  # this is not the first start
             retry = replace(retry, awaits_others=False)
         search = DiscoverySettings(peers, config.start_join, retry, config.timing.reconnect_interval_s)
         discovery = PoolDiscovery(config.pool, self.join, self, self._rng)
@@ -612,6 +622,6 @@ def _is_member_name(name: str) -> bool:
 
 
 def _first_incarnation(unix_time_s: float) -> int:
-    """The seconds since 1970, so that each run has a higher incarnation than the one before. A clock that was set back does no harm: then
-    the member refutes what others remember of its last run."""
+    """Returns the seconds since 1970, so that each run has a higher incarnation than the one before. A clock that was set back does no
+    harm: then the member refutes what others remember of its last run."""
     return min(max(int(unix_time_s), 1), _FIRST_INCARNATION_MAX)

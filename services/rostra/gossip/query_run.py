@@ -1,4 +1,4 @@
-"""Collects the responses to one query of this member, and adds up the responses to a keyring query."""
+"""Collects the responses to one Serf query that this member has sent, and adds up the responses to a keyring query."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ Response: TypeAlias = QueryAcked | QueryAnswered
 
 
 class QueryRun(AsyncIterator[Response]):
-    """Yields acks and responses as they arrive, once for each member, until the timeout of the query. It cannot end earlier, because the
+    """Yields acks and responses as they arrive, once for each member, until the timeout of the query. It cannot stop earlier, because the
     number of responses is not known."""
 
     def __init__(self) -> None:
-        self._events: asyncio.Queue[QueryEvent] = asyncio.Queue()  # at most two for each member, and the end
+        self._events: asyncio.Queue[QueryEvent] = asyncio.Queue()  # at most two for each member, plus ``QueryClosed``
 
     def put(self, event: QueryEvent) -> None:
         self._events.put_nowait(event)
@@ -29,7 +29,7 @@ class QueryRun(AsyncIterator[Response]):
     async def __anext__(self) -> Response:
         event = await self._events.get()
         if isinstance(event, QueryClosed):
-            self._events.put_nowait(event)  # further calls end immediately, too
+            self._events.put_nowait(event)  # further calls stop immediately, too
             raise StopAsyncIteration
         return event
 

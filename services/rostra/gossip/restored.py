@@ -1,7 +1,9 @@
-"""Moves a client to the servers that have restored its lost cluster (docs/design/gossip.md, "After a restore"). Pure.
+"""Moves a client agent quickly to new servers that have restored its lost cluster from a backup (docs/design/gossip.md, "After a restore").
+It does no I/O.
 
-Gossip alone needs up to 24 s to declare a server dead if few members can confirm that, and then keeps its name from another address for
-30 s more. Neither wait protects servers that have lost their quorum, and whose cluster already runs elsewhere.
+Gossip alone needs up to 24 s to declare a server dead if few members can confirm that, and then refuses its name to another address for 30
+s more. Both waits are pointless for servers that have lost their quorum and whose cluster already runs elsewhere, so this module skips
+them.
 """
 
 from __future__ import annotations
@@ -14,26 +16,32 @@ from rostra.gossip.swim.membership import Membership, NodeState
 from rostra.gossip.wire.tags import decode_tags
 
 TAKE_OVER_S: Final = 30.0
-"""How long a new server takes over clients without servers: gossip may still show their lost servers alive."""
+"""For how long a new server takes over clients that have no servers. It takes time because gossip may still show their lost servers as
+alive."""
 
 
 def _are_suspected(membership: Membership, servers: Collection[str]) -> bool:
-    """Whether most of these servers are suspected, or there are none. A client that is alone needs up to 15 s to probe all of three."""
+    """Whether most of these servers are suspected, or there are none. Requiring all would be slow: a lone client needs up to 15 s to probe
+    three servers."""
     trusted = sum(name in membership.nodes and membership.nodes[name].state is NodeState.ALIVE for name in servers)
     return not servers or 2 * trusted < len(servers)
 
 
 class RestoredCluster:
-    """A restored server that has run beside the original ones for ``TAKE_OVER_S`` is a copy, such as a test, and gets no shortcut."""
+    """Detects servers that have restored this client's cluster. A restored server that has run alongside the original ones for
+    ``TAKE_OVER_S`` is treated as a copy, such as a test, and the waits are not skipped for it."""
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
         self._seen_at: float | None = None
-        """Since when a server is known that has restored the client's cluster."""
+        """When a server that has restored the client's cluster was first seen."""
 
     def follow(self, cluster: str, own: Collection[str], others: Iterable[str], now: float) -> bool:
-        """Returns whether the client may switch to a restored cluster. ``own`` are the living servers that may be of its ``cluster``, and
-        ``others`` the rest. If most of its own are suspected, declares all dead, and gives their names to the restored servers."""
+        """Returns whether the client may switch to a restored cluster.
+
+        ``own`` are the alive servers that may belong to its ``cluster``, and ``others`` are the rest. If most of its own servers are
+        suspected, declares them all dead, and transfers their names to the restored servers that claim them.
+        """
         membership = self._membership
         claimants = [place for place, claim in membership.claims.items() if _restores(claim.meta, cluster)]
         if not claimants and not any(_restores(membership.nodes[name].meta, cluster) for name in others):

@@ -28,9 +28,10 @@ WAN: Final = "wan"
 class GossipRole:
     """The membership of this node in its pools.
 
-    ``alone``: a pool without other members is expected, as for a single server with no addresses to join. ``ends_with_leave``: ``run``
-    returns after a graceful leave, for a process without other roles. An agent continues until it has answered all its clients.
-    ``kept_keys`` is for a cluster with admission.
+    - ``alone``: a pool without other members is expected, as for a single server with no addresses to join.
+    - ``ends_with_leave``: ``run`` returns after a graceful leave. This is for a process without other roles; an agent keeps running until
+      it has responded to all its clients.
+    - ``kept_keys``: handles keyring operations in a secure cluster, whose gossip keys are stored in the Raft log.
     """
 
     name = "gossip"
@@ -105,7 +106,8 @@ class GossipRole:
             pool.close()
 
     async def leave(self, pools: Sequence[str], *, stays_out: bool = False, keeps_cluster: bool = False) -> None:
-        """Leaves these pools at the same time. If this ends ``run``, it does so 0.2 s later, so that the caller still gets its response."""
+        """Leaves these pools at the same time. If that makes ``run`` return, it returns 0.2 s later, so that the caller still gets its
+        response."""
         if self._flood is not None:
             self._flood.cancel()
         there = [name for name in pools if name in self.pools and self.pools[name].ready.is_set()]
@@ -118,7 +120,8 @@ class GossipRole:
     async def force_leave(self, pool: str, name: str, *, prune: bool) -> None:
         """Marks a failed member as left. A server is in both pools, so a force-leave in the LAN pool also applies to the WAN pool.
 
-        A node that started after the failure does not know the member. It asks the servers, which know every node of the catalog."""
+        A node that started after the failure does not know the member. It then queries the servers, which know every node of the
+        catalog."""
         try:
             self.pools[pool].force_leave(name, prune=prune)
         except NotFound:

@@ -1,4 +1,5 @@
-"""Finds the servers among the members: logs them, asks them for a member, and joins them to the WAN pool (gossip-wire section 16.1).
+"""Finds the servers among the gossip members: logs them, queries whether they know a member, and joins them to the WAN pool
+(docs/design/gossip-wire.md, section 16.1).
 
 Only members with rostra's tags count as servers. A Consul server in the pool is treated like any other member.
 """
@@ -61,7 +62,7 @@ def _report(pool: Pool, member: Member, known: set[str]) -> None:
 
 
 async def is_known_to_servers(pool: Pool, name: str) -> bool:
-    """Whether another living server has a member of this name. Serf's query for name conflicts asks exactly this."""
+    """Whether another alive server knows a member of this name. It uses Serf's name conflict query, which returns exactly that."""
     servers = (member for member in pool.members() if member.status is MemberStatus.ALIVE and member.tags.get(ROLE_TAG) == SERVER_ROLE)
     silent = {server.name for server in servers} - {pool.name}
     if not silent or len(name.encode()) > limits.NAME_BYTES:
@@ -107,7 +108,7 @@ async def _join_missing(lan: Pool, wan: Pool, datacenter: str) -> None:
 
 
 def missing_in_wan(lan: Sequence[Member], wan: Sequence[Member], datacenter: str) -> list[str]:
-    """Returns the WAN addresses of the living servers of the LAN pool that are not alive in the WAN pool."""
+    """Returns the WAN addresses of the alive servers of the LAN pool that are not alive in the WAN pool."""
     there = {member.name for member in wan if member.status is MemberStatus.ALIVE}
     return [
         host_port(member.address, member.tags[_WAN_PORT_TAG])

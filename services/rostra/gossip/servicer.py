@@ -1,4 +1,9 @@
-"""GossipService: converts between proto and domain types."""
+"""Implements the gRPC GossipService, through which the other roles list and watch members, join and leave pools, send user events and
+manage the keyring.
+
+It only converts between protobuf messages and calls to the pools. A pool is *settled* once this member has exchanged its full state with
+another one, or expects to be alone. Until then, the member list may be incomplete.
+"""
 
 from __future__ import annotations
 
@@ -319,7 +324,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         return response
 
     async def _kept(self, pool: GossipPool) -> KeptKeys | None:
-        """None: the keys are changed by gossip."""
+        """Returns the handler for gossip keys that are stored in the Raft log, or None if the keys are changed through gossip."""
         kept = self._kept_keys
         return kept if kept is not None and (pool.has_private_keys or await kept.are_in_log()) else None
 

@@ -1,4 +1,4 @@
-"""The files of a pool: its keyring, and its known peers, to find the pool again after a restart.
+"""Reads and writes the files of a gossip pool: its keyring, and the known peers through which a restarted member finds the pool again.
 
 Files are replaced as a whole and atomically. An unreadable peers file is treated as missing, with a warning. An unreadable keyring is an
 error, because without it this member would send unencrypted packets or could not communicate.
@@ -29,10 +29,15 @@ _NEW_KEYRING: Final = (
 
 
 class KnownPeers(msgspec.Struct, frozen=True):
-    """``addresses`` (host:port) of the members last seen alive, and the Lamport clocks, so that old events are not delivered again.
-    ``has_left``: this member left gracefully, so it returns to these peers only if the configuration says so. ``members`` has
-    host:port of the living and the failed members by name, because the catalog does not store their ports. ``cluster``: the one that
-    this member belongs to. ``stays_out``: as ``has_left``, but it lasts over any number of runs, until this member joins a pool."""
+    """What a member remembers of its pool across restarts.
+
+    - ``addresses``: host:port of the members that were last seen alive.
+    - ``member_time``, ``event_time``, ``query_time``: the Lamport clocks, so that old events are not delivered again.
+    - ``has_left``: this member left gracefully, so it rejoins these peers only if the configuration says so.
+    - ``members``: host:port of the alive and the failed members by name, because the catalog does not store their ports.
+    - ``cluster``: the ID of the cluster that this member belongs to.
+    - ``stays_out``: like ``has_left``, but it lasts for any number of runs, until this member joins a pool.
+    """
 
     addresses: tuple[str, ...] = ()
     member_time: int = 0
@@ -47,7 +52,7 @@ class KnownPeers(msgspec.Struct, frozen=True):
 
     @property
     def pinned_cluster(self) -> str:
-        """The only cluster that a split server accepts; empty: any."""
+        """The only cluster ID that a server whose roles run on several hosts accepts, or an empty string if it accepts any."""
         return "" if self.has_left and not self.keeps_cluster else self.cluster
 
 
@@ -82,7 +87,8 @@ class PoolStorage:
             _replace(self._peers_file, msgspec.json.encode(_PeersFile(_FORMAT, peers)))
 
     def load_keys(self) -> tuple[bytes, ...]:
-        """Returns the keys, primary first; none if there is no file. The file has Serf's format: a JSON array of base64 texts."""
+        """Returns the keys, primary first, or an empty tuple if there is no file. The file has Serf's format: a JSON array of base64
+        texts."""
         if not self._keeps_keys:
             return ()
         try:

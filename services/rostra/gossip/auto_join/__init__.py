@@ -1,9 +1,9 @@
-"""Finds the addresses to join with a command or in a cloud.
+"""Finds the addresses to join by running a command or by querying a cloud provider.
 
-``finder``  runs the program of a look-up, and reads the addresses that it prints
+``finder``  runs the child process of a lookup, and reads the addresses that it prints
 
-The program for a provider is this package itself, so that no library of a cloud stays in the memory of the agent:
+For a provider, the child process is this package itself, so that no cloud library stays in the agent's memory:
 
-``aws``     instances of EC2 and tasks of ECS
-``k8s``     pods of Kubernetes
+``aws``     EC2 instances and ECS tasks
+``k8s``     Kubernetes pods
 """

@@ -1,4 +1,5 @@
-"""The program of a provider. It reads the pairs of an entry as JSON from standard input, and prints one address on each line."""
+"""The child process that finds join addresses at a cloud provider. It reads the key=value pairs of an auto-join entry as JSON from standard
+input, and prints one address on each line."""
 
 from __future__ import annotations
 

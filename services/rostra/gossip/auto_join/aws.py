@@ -1,4 +1,4 @@
-"""``provider=aws``: the running instances of EC2, or tasks of ECS, that have a tag."""
+"""Auto-join with ``provider=aws``: finds the addresses of the running EC2 instances or ECS tasks that have a given tag."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ TASKS_PER_REQUEST: Final = 100
 
 
 def addresses(pairs: Mapping[str, str]) -> Iterator[str]:
-    """Without keys in ``pairs``, botocore takes those of the environment, the files in ``~/.aws``, the task or the instance."""
+    """Returns the addresses for the key=value ``pairs`` of an auto-join entry. If they contain no credentials, botocore uses those of the
+    environment, the files in ``~/.aws``, the task or the instance."""
     from botocore.config import Config
     from botocore.session import Session
     from botocore.utils import IMDSRegionProvider
@@ -46,7 +47,7 @@ def _instances(client: Any, pairs: Mapping[str, str]) -> Iterator[str]:
 
 
 def _tasks(client: Any, pairs: Mapping[str, str]) -> Iterator[str]:
-    """Only a task with a network interface of its own (``awsvpc``) has an address."""
+    """Yields the addresses of the matching ECS tasks. Only a task with its own network interface (``awsvpc``) has one."""
     named = pairs.get("ecs_cluster")
     family = {"family": pairs["ecs_family"]} if pairs.get("ecs_family") else {}
     tag = {"key": pairs["tag_key"], "value": pairs["tag_value"]}

@@ -1,4 +1,5 @@
-"""Runs the program of a look-up, and reads the addresses that it prints."""
+"""Evaluates an auto-join entry (a *lookup*): runs the user's command or a cloud provider's helper as a child process, and reads the
+addresses that it prints."""
 
 from __future__ import annotations
 
@@ -32,7 +33,7 @@ FAILURES: Final = Counter("rostra_gossip_auto_join_failures", "Auto-join lookups
 
 
 class Finder:
-    """Runs one look-up for a pool, once for each call of ``find``."""
+    """Runs one lookup for a pool, once for each call of ``find``."""
 
     def __init__(self, look_up: LookUp, pool: str) -> None:
         self.look_up = look_up
@@ -70,6 +71,6 @@ class Finder:
         words = list(dict.fromkeys(output.text.split()))
         if not words:
             raise Unavailable("found no address")
-        if not all(map(_ADDRESS.fullmatch, words)):  # not quoted, because it may be anything
+        if not all(map(_ADDRESS.fullmatch, words)):  # the output is not quoted in the error, because it may contain anything
             raise Unavailable("printed something else than addresses with white space between them")
         return words

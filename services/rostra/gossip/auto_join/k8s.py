@@ -1,4 +1,5 @@
-"""``provider=k8s``: the running pods that fit the selectors (https://kubernetes.io/docs/reference/using-api/api-concepts/).
+"""Auto-join with ``provider=k8s``: finds the running pods that match the selectors
+(https://kubernetes.io/docs/reference/using-api/api-concepts/).
 
 Unlike in Consul, a pod need not be ready: a server is ready only after it has joined the others.
 """
@@ -30,7 +31,8 @@ async def _addresses(pairs: Mapping[str, str]) -> Sequence[str]:
 
 
 def address_of(pod: Mapping[str, Any], *, on_host: bool) -> str:
-    """Empty if the pod does not run, has no address, or lacks the port that its annotation names."""
+    """Returns the pod's join address, or an empty string if the pod is not running, has no address, or lacks the port that its annotation
+    names."""
     status = pod.get("status", {})
     host: str = status.get("hostIP" if on_host else "podIP", "")
     if status.get("phase") != "Running" or not host:

@@ -1,4 +1,5 @@
-"""Name conflicts: if two processes use one name, the pool votes on which of them it knows (gossip-wire section 12.7)."""
+"""Resolves a name conflict as Serf does: if two processes use one name, the other members vote by reporting the address that they know for
+it (docs/design/gossip-wire.md, section 12.7)."""
 
 from __future__ import annotations
 
@@ -9,7 +10,7 @@ from rostra.gossip.wire.serf_messages import ConflictResponse, decode_query_payl
 
 
 def known_member(payload: bytes) -> ConflictResponse | None:
-    """The member in a response to a conflict query. None if the responder knows no member of that name."""
+    """Returns the member in a response to a conflict query, or None if the responder knows no member of that name."""
     try:
         response = decode_query_payload(payload)
     except WireError:

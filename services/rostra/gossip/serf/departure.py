@@ -1,5 +1,8 @@
-"""Graceful leave, so that other members see this one as left, not failed (gossip-wire section 12.4): a leave intent, a message that this
-member has left, then a delay while it spreads."""
+"""The steps of a graceful leave, which makes other members see this one as left rather than failed (docs/design/gossip-wire.md, section
+12.4).
+
+The member broadcasts a leave intent, then a message that it has left, and then waits while that message spreads.
+"""
 
 from __future__ import annotations
 
@@ -27,10 +30,10 @@ class LeaveProgress(Struct, frozen=True):
 
 
 class Departure(Struct):
-    """Runs the steps in order. Each of the first two ends when its broadcast has no transmissions left, or at its timeout.
+    """Runs the steps in order. Each of the first two finishes when its broadcast has no transmissions left, or at its timeout.
 
-    ``broadcast_left`` adds the second message to ``node_queue`` and returns its number. ``alone``: this member knows no other living
-    member, so no step waits.
+    ``broadcast_left`` adds the second message to ``node_queue`` and returns its number. ``alone`` means that this member knows no other
+    alive member, so no step waits.
     """
 
     timing: Timing
@@ -49,7 +52,7 @@ class Departure(Struct):
         return LeaveProgress(LeaveStep.INTENT)
 
     def tick(self, now: float) -> LeaveProgress | None:
-        """Enters the next step if the current one has ended, and returns it; otherwise returns None."""
+        """Enters the next step if the current one has finished, and returns it; otherwise returns None."""
         due = self.deadline <= now
         match self.step:
             case LeaveStep.INTENT if due or not self.intents.is_pending(self._broadcast):

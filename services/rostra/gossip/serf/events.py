@@ -1,4 +1,5 @@
-"""User events: each is delivered once, within a window of Lamport time (gossip-wire section 12.6)."""
+"""Deduplicates Serf's user events, so that each is delivered once, within a window of Lamport time (docs/design/gossip-wire.md, section
+12.6)."""
 
 from __future__ import annotations
 
@@ -18,7 +19,8 @@ _RECORD_BYTES: Final = 250
 
 
 class UserEvents:
-    """The events of the last Lamport times, for deduplication and for the state that a push-pull sends."""
+    """The events of the most recent Lamport times. They are kept for deduplication, and are sent in each full state exchange
+    (push-pull)."""
 
     def __init__(self) -> None:
         self._oldest_wanted = 0
@@ -35,7 +37,8 @@ class UserEvents:
         return event
 
     def receive(self, event: UserEvent) -> bool:
-        """Returns True if the event is new: then deliver it and gossip it on. Raises ``WireError`` if it is too old to determine this."""
+        """Returns True if the event is new: the caller must then deliver and rebroadcast it. Raises ``WireError`` if it is too old to
+        determine this."""
         if event.ltime < self._oldest_wanted:
             return False
         return self._seen.add(event.ltime, (event.name, event.payload), len(event.name) + len(event.payload) + _RECORD_BYTES)

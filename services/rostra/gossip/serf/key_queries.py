@@ -1,4 +1,5 @@
-"""Queries that change the keyring of a whole pool (gossip-wire section 12.7): applies one to this member's keyring."""
+"""Applies one of Serf's keyring queries, which change or list the keys of a whole pool, to this member's keyring
+(docs/design/gossip-wire.md, section 12.7)."""
 
 from __future__ import annotations
 

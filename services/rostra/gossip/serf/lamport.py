@@ -1,4 +1,4 @@
-"""Lamport clocks (Lamport 1978; gossip-wire section 12.2)."""
+"""Lamport clocks (Lamport 1978; docs/design/gossip-wire.md, section 12.2)."""
 
 from __future__ import annotations
 

@@ -1,9 +1,11 @@
-"""Serf's view of the members: tags, and a status that distinguishes a graceful leave from a failure (gossip-wire section 12.3).
+"""Serf's view of the members: tags, and a status that distinguishes a graceful leave from a failure (docs/design/gossip-wire.md, section
+12.3).
 
-A member that leaves sends two messages: a leave intent, ordered by a Lamport clock, and memberlist's dead message about itself. The intent
-alone makes it *leaving*. Once the member is gone, either message makes it *left*. Serf requires both: if the dead message arrives first,
-Serf shows the member as failed for up to half a minute. One is enough here, because only the member itself sends a dead message in its own
-name, and memberlist's layer already treats it as left. All transitions of a member's status are in this module.
+This builds on memberlist's layer, which is the SWIM failure detector. A member that leaves sends two messages: a leave intent, ordered by a
+Lamport clock, and memberlist's dead message about itself. The intent alone makes it *leaving*. Once the member is gone, either message
+makes it *left*. Serf requires both: if the dead message arrives first, Serf shows the member as failed for up to half a minute. One is
+enough here, because only the member itself sends a dead message in its own name, and memberlist's layer already treats it as left. All
+transitions of a member's status are in this module.
 """
 
 from __future__ import annotations
@@ -32,14 +34,14 @@ RECONNECT_TIMEOUT_TAG: Final = "rc_tm"
 """Consul's tag for a member's own reconnect timeout. The value is a duration in Go's format."""
 
 FASTER_WHEN_CUT_OFF: Final = 10
-"""How much more often a member that was cut off tries to reconnect than ``reconnect_interval_s`` says."""
+"""A member that seems to be partitioned tries to reconnect this many times as often as ``reconnect_interval_s`` says."""
 _TRIES_PER_SERVER: Final = 3
 """How many members of a pool without servers try each failed server in one round, on average."""
 _RECENT_INTENTS_MAX: Final = 16_384
 _ERASED_LEAVES_MAX: Final = 16_384
 
 _FORGOTTEN_AT_ONCE: Final = 1024
-"""Members to remove at once when there are too many. More would take too long to find."""
+"""The number of members to remove in one batch when there are too many. More would take too long to find."""
 
 _GONE: Final = (MemberStatus.FAILED, MemberStatus.LEFT)
 
@@ -60,7 +62,7 @@ class _RecentIntent(Struct, frozen=True):
 
 
 class SerfMembers:
-    """All members with their status. The caller takes the changes after each input."""
+    """All members with their status. The caller must call ``take_changes`` after each input."""
 
     def __init__(self, local_name: str, timing: Timing, rng: random.Random) -> None:
         self.clock = LamportClock()
@@ -108,7 +110,7 @@ class SerfMembers:
         return record is not None and record.member.status in (MemberStatus.LEAVING, MemberStatus.LEFT)
 
     def status_ltime(self, name: str) -> int:
-        """The Lamport time of the last intent about a member; -1: no such member."""
+        """Returns the Lamport time of the last intent about a member, or -1 if there is no such member."""
         record = self._records.get(name)
         return record.member.status_ltime if record else -1
 
@@ -123,7 +125,7 @@ class SerfMembers:
 
     @property
     def has_others(self) -> bool:
-        """Whether another member was heard of, in any status. Recalled members do not count."""
+        """Whether another member was heard of, in any status. Members that were only added by ``recall`` do not count."""
         return any(name != self._local_name and not record.member.is_recalled for name, record in self._records.items())
 
     @property
@@ -158,7 +160,7 @@ class SerfMembers:
         self._put(node, MemberStatus.ALIVE, known.member.status_ltime, now, kind)
 
     def on_updated(self, node: Node, *, tell: bool) -> None:
-        """Handles new data of a living member. ``tell``: report it as a change; a new address is always reported."""
+        """Handles new data of an alive member. It is reported as a change if ``tell`` is set, or if the address is new."""
         if (known := self._records.get(node.name)) is not None:
             tell = tell or node.address != known.address
             self._put(node, known.member.status, known.member.status_ltime, known.since, MemberChangeKind.UPDATED if tell else None)
@@ -176,12 +178,14 @@ class SerfMembers:
             self._put(node, MemberStatus.FAILED, known.member.status_ltime, since, MemberChangeKind.FAILED)
 
     def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
-        """Records an unknown member as failed, or as left if its last intent says so. From now on it is treated like any such member: it
-        can return, be forced to leave, and is removed in the end. Push-pulls do not pass on members that failed long ago, so a member that
-        started later knows them only in this way."""
+        """Adds a member that gossip does not know, but the catalog does, as failed, or as left if its last intent says so.
+
+        From now on it is treated like any such member: it can return or be forced to leave, and is eventually removed. Push-pulls do not
+        pass on members that failed long ago, so a member that started later learns of them only in this way.
+        """
         if name in self._records or len(self._records) >= limits.MEMBERS:
             return
-        if name in self._erased_leaves:  # the catalog has missed the removal, and no list of members shows it
+        if name in self._erased_leaves:  # the catalog missed the removal, which no member list shows: report it again
             self._changes.append(MemberChange(MemberChangeKind.REAPED, Member(name, address.host, 0, tags, MemberStatus.LEFT, 0)))
             return
         intent = self._recent_intents.pop(name, _RecentIntent(0, False, now))
@@ -191,7 +195,7 @@ class SerfMembers:
     # Intents
 
     def on_join_intent(self, intent: JoinIntent, now: float) -> bool:
-        """Applies an intent. Returns True if it is new and must be gossiped on. Check ``must_refute`` first."""
+        """Applies an intent. Returns True if it is new and must be rebroadcast. Check ``must_refute`` first."""
         self.clock.witness(intent.ltime)
         known = self._records.get(intent.node)
         if known is None:
@@ -205,7 +209,7 @@ class SerfMembers:
         return True
 
     def on_leave_intent(self, intent: LeaveIntent, now: float) -> bool:
-        """Applies an intent. Returns True if it is new and must be gossiped on. Check ``must_refute`` first."""
+        """Applies an intent. Returns True if it is new and must be rebroadcast. Check ``must_refute`` first."""
         self.clock.witness(intent.ltime)
         known = self._records.get(intent.node)
         if known is None:
@@ -229,7 +233,7 @@ class SerfMembers:
     def must_refute(self, intent: JoinIntent | LeaveIntent) -> bool:
         """Whether this is an intent about this member that is later than its own last intent in this run. Then other members may believe
         that this one is leaving, even if only the time arrives and not the intent, as in a push-pull. (Serf refutes only leave intents, so
-        some members can keep showing a living member as leaving.)"""
+        some members can keep showing an alive member as leaving.)"""
         known = self._records.get(self._local_name)
         return intent.node == self._local_name and not self.is_leaving and known is not None and intent.ltime > known.member.status_ltime
 
@@ -252,7 +256,7 @@ class SerfMembers:
 
     def choose_failed(self) -> Address | None:
         """Returns a failed member to reconnect to, or None. The probability limits the number of attempts in the whole pool. If at least
-        half of all members seem to have failed, it is more likely that this one was cut off: then it tries each time. While no
+        half of all members seem to have failed, it is more likely that this one is partitioned, and it then tries every time. While no
         server is alive, the failed servers come first, so that a server is found within seconds of its return."""
         failed = [each for each in self._not_alive.values() if each.member.status is MemberStatus.FAILED and each.address.is_usable]
         servers = [record for record in failed if _is_server(record)]
@@ -285,7 +289,7 @@ class SerfMembers:
 
     @property
     def _leaving_max_s(self) -> float:
-        """Twice the longest time that a member needs from its leave intent to its end."""
+        """Twice the longest time that a member needs from its leave intent until it exits."""
         return 2 * (2 * self._timing.broadcast_timeout_s + self._timing.leave_propagate_delay_s)
 
     def _is_expired(self, record: _Record, now: float) -> bool:
@@ -326,7 +330,7 @@ class SerfMembers:
         else:
             self._not_alive[member.name] = record
         if former is None or former.member.status_ltime != member.status_ltime:
-            # A push-pull counts as a join at this time. If it named the time of the own leave, the receiver would drop the intent as old.
+            # The receiver treats a push-pull as a join at this time. With the time of our own leave, it would drop the leave intent as old.
             is_own_leave = member.name == self._local_name and member.status is MemberStatus.LEAVING
             self._status_ltimes[member.name] = encode_status_ltime(member.name, member.status_ltime - is_own_leave)
         if kind is not None:

@@ -1,6 +1,10 @@
-"""Applies a push-pull from a peer (gossip-wire section 9.6) in steps: a push-pull of 10,000 members takes a quarter of a second of work.
+"""Merges a peer's full member state (a *push-pull*) into the local one (docs/design/gossip-wire.md, section 9.6).
 
-A row that equals our own byte for byte is not decoded, because it changes nothing. In a settled pool this is nearly every row.
+The merge is a generator that yields the cost of each step, so that it can be spread over several iterations of the event loop: 10,000
+members take a quarter of a second.
+
+Each *row* describes one member. A row that equals our own byte for byte is not decoded, because it changes nothing. In a stable pool this
+is nearly every row.
 """
 
 from __future__ import annotations
@@ -24,7 +28,7 @@ _KINDS_MAX: Final = 256
 
 
 def size(remote: PushPull) -> int:
-    """The memory that a push-pull needs while it waits, in bytes."""
+    """Returns the memory that a push-pull needs while it waits, in bytes."""
     return sum(map(len, remote.rows)) + len(remote.user_state)
 
 

@@ -1,4 +1,8 @@
-"""Queries: requests to all members, which respond directly to the sender (gossip-wire section 12.6)."""
+"""Tracks Serf queries: requests that are gossiped to all members, with responses that go directly to the sender
+(docs/design/gossip-wire.md, section 12.6).
+
+It deduplicates received queries, and matches responses to this member's own queries.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ class QueryRequest(Struct, frozen=True):
     wants_acks: bool = False
     relay_factor: int = 0
     timeout_s: float = 0.0
-    """0: the default, which grows with the logarithm of the pool."""
+    """0 selects the default, which grows with the logarithm of the pool size."""
 
     only: Sequence[str] = ()
     """If not empty, each of these members gets the query in one datagram, and does not pass it on."""
@@ -126,8 +130,8 @@ class Queries:
         return self._seen.add(query.ltime, query.query_id, _RECORD_BYTES)
 
     def ignore_before(self, ltime: int) -> None:
-        """Rejects queries with an earlier Lamport time, which a former run has answered. So a recorded and replayed packet cannot change
-        the keyring again."""
+        """Rejects queries with an earlier Lamport time, which a previous run has already handled. So a recorded and replayed packet cannot
+        change the keyring again."""
         self._oldest_wanted = max(self._oldest_wanted, ltime)
 
     def on_response(self, response: QueryResponse) -> QueryEvent | None:

@@ -1,5 +1,5 @@
 """Responds to queries from other members. Serf's internal queries get a response. Those of applications get only an ack, because an agent
-has no handlers for them (gossip-wire sections 12.6 and 12.7)."""
+has no handlers for them (docs/design/gossip-wire.md, sections 12.6 and 12.7)."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class KeysChanged(Struct, frozen=True):
 
 
 class KeyChangeRequested(Struct, frozen=True):
-    """A query asks for a change of a stored keyring. The driver must store the result, and then call ``finish_key_change``."""
+    """A query requests a change of a stored keyring. The driver must store the result, and then call ``finish_key_change``."""
 
     query: Query
     operation: KeyOperation

@@ -1,4 +1,5 @@
-"""Records what was seen in the last Lamport times, so that each event and each query is processed once (gossip-wire section 12.6)."""
+"""A ring buffer of the user events or queries seen at the most recent Lamport times, so that each is processed only once
+(docs/design/gossip-wire.md, section 12.6)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Serf's layer of one member: applies Serf messages to members, events and queries (gossip-wire section 12).
+"""Serf's layer of one gossip member: applies Serf messages to the members, user events and queries (docs/design/gossip-wire.md, section
+12).
+
+It is built on memberlist's layer, which is the SWIM failure detector. An *intent* announces that a member joins or leaves. A *push-pull* is
+an exchange of the full state with one other member.
 
 It has two outputs to other members: broadcasts, which it adds to ``queues``, and messages for one member, from ``take_direct_messages``.
 """
@@ -118,7 +122,7 @@ class SerfLayer:
         return direct
 
     def restore_clocks(self, member_time: int, event_time: int, query_time: int) -> None:
-        """Restores the clocks of the last run, so that its events are not delivered again, its queries are not answered again, and its
+        """Restores the clocks of the last run, so that its events are not delivered again, its queries are not handled again, and its
         intents are not repeated."""
         self.members.clock.witness(member_time)
         # These are the next unused times. A clock ahead of the pool would make the next run ignore new events and queries.
@@ -206,10 +210,10 @@ class SerfLayer:
                 yield len(group)
 
     def _on_intent(self, intent: JoinIntent | LeaveIntent, now: float) -> bool:
-        """Applies an intent. Returns True if it is new and must be gossiped on."""
+        """Applies an intent. Returns True if it is new and must be rebroadcast."""
         if self.members.must_refute(intent):
             self.members.clock.witness(intent.ltime)
-            if not self._membership.is_displaced:  # otherwise the intent is that of the other process
+            if not self._membership.is_displaced:  # otherwise the intent belongs to another process with this name
                 self.announce_join(now)
             return False
         if isinstance(intent, JoinIntent):

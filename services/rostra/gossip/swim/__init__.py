@@ -1,9 +1,9 @@
-"""memberlist's layer of gossip: SWIM with Lifeguard. Pure.
+"""memberlist's layer of gossip: SWIM with Lifeguard. No module here does I/O.
 
 ``membership``     the state of each member: alive, suspect, dead, left
 ``probe``          failure detector: direct and indirect probes
-``udp_evidence``   tells blocked UDP from late responses
-``namesakes``      whether a claim to a name comes from a second process
+``udp_evidence``   distinguishes blocked UDP from late responses
+``namesakes``      detects name conflicts: two running processes with one name
 ``suspicion``      timeout of a suspicion
 ``awareness``      local health
 ``admission``      rules for which members a pool accepts

@@ -1,4 +1,4 @@
-"""Rules that decide which members a pool accepts. Every living member in a message is checked before it is recorded or gossiped on.
+"""Rules that decide which members a gossip pool accepts. Every living member in a message is checked before it is recorded or gossiped on.
 
 A LAN pool has the members of one datacenter; the WAN pool has only servers. Rules check only tags and addresses. A LAN pool also accepts
 members without rostra's tags (plain Serf agents). They are harmless: only members with rostra's tags are ever treated as servers.

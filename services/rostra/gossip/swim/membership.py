@@ -1,9 +1,12 @@
-"""The members and their states: SWIM's alive, suspect and dead with incarnations (Das 2002, section 4.2), Lifeguard's suspicion (Dadgar
-2018), and memberlist's rules for addresses, leaving and removal (gossip-wire section 9).
+"""Tracks the members of a gossip pool and their states: SWIM's alive, suspect and dead with incarnations (Das 2002, section 4.2),
+Lifeguard's suspicion (Dadgar 2018), and memberlist's rules for addresses, leaving and removal (gossip-wire section 9).
 
 Messages about a member are ordered by its incarnation, which only the member itself increases. At equal incarnation the worse state wins:
 alive < suspect < dead < left. So an old message never undoes a newer one, and the order of arrival does not matter. The protocol has one
 exception: a suspicion never brings a dead member back, only the member itself does.
+
+A *row* is one member's entry in a push-pull, the full state exchange over TCP. A *claim* is an alive message that uses a known member's
+name from another address; its sender is the *claimant*.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ from rostra.gossip.wire.messages import Alive, Dead, Row, RowState, Suspect, enc
 from rostra.gossip.wire.versions import Versions, check_compatible
 
 CLAIMS_MAX: Final = 256
-"""Most claims that are remembered. A further claimant gets the name only by a later message."""
+"""Maximum number of claims that are remembered. A further claimant can get the name only through a later message."""
 _INCARNATION_MAX: Final = 2**32 - 1
 _LIVING: Final = (RowState.ALIVE, RowState.SUSPECT)
 
@@ -60,7 +63,7 @@ class Node(Struct, frozen=True):
 
 
 class Place(NamedTuple):
-    """A process: its name in the pool, and its address."""
+    """Identifies one process by its name in the pool and its address."""
 
     name: str
     address: Address
@@ -107,7 +110,7 @@ class NameClaimed(Struct, frozen=True):
 NodeEvent: TypeAlias = NodeJoined | NodeUpdated | NodeSuspected | NodeGone | Refuted | NameClaimed
 
 Admit: TypeAlias = Callable[[str, Address, bytes], str]
-"""Returns why a member with this name, address and meta is not accepted, or an empty text if it is accepted."""
+"""Returns why a member with this name, address and meta is not accepted, or an empty string if it is accepted."""
 
 
 def admit_all(name: str, address: Address, meta: bytes) -> str:
@@ -175,12 +178,13 @@ class Membership:
 
     @property
     def claims(self) -> Mapping[Place, Alive]:
-        """The last message of each process that was refused because a member has its name. ``namesakes`` decides when it is forgotten."""
+        """The last alive message of each claimant. The module ``namesakes`` decides when a claim is forgotten."""
         return self._claims
 
     @property
     def is_displaced(self) -> bool:
-        """Whether other members know a second process under this member's name. Then what this one says of its name hits that one."""
+        """Whether other members know a second process under this member's name. Messages that this member sends about itself then affect
+        that process."""
         return bool(self._displaced_by)
 
     @property
@@ -334,7 +338,7 @@ class Membership:
             self.on_suspect(Suspect(incarnation=known.incarnation, node=name, accuser=self._name), now)
 
     def expire(self, now: float) -> None:
-        """Declares members dead whose suspicion has timed out. The others receive that only as a suspicion: if this member was cut off,
+        """Declares members dead whose suspicion has timed out. The others receive that only as a suspicion: if this member was partitioned,
         the suspect has had no chance to refute."""
         if now < self._no_verdict_before:
             return
@@ -348,7 +352,8 @@ class Membership:
             self._becomes_gone(NodeState.DEAD, Suspect(incarnation=self._nodes[name].incarnation, node=name, accuser=self._name), now)
 
     def set_meta(self, meta: bytes) -> None:
-        """Has no effect after ``leave``: the alive message would bring this member back, and the others would then see it fail."""
+        """Sets and broadcasts this member's meta. Has no effect after ``leave``: the alive message would bring this member back, and the
+        others would then see it fail."""
         if self.is_leaving:
             return
         changed = self.local.meta != meta
@@ -386,7 +391,7 @@ class Membership:
     # Claims
 
     def reconsider(self, place: Place, now: float) -> None:
-        """Gives a claimant the name if the rules permit it by now."""
+        """Gives a claimant the name if the rules permit it now."""
         claim, known = self._claims.get(place), self._nodes.get(place.name)
         if claim is None or place.name == self._name:
             return
@@ -394,13 +399,14 @@ class Membership:
             self.on_alive(claim, now)
 
     def grant(self, place: Place, now: float) -> None:
-        """Gives a claimant the name in any case. The member that had it becomes a claimant."""
+        """Gives a claimant the name unconditionally. The member that had the name becomes a claimant."""
         claim, known = self._claims[place], self._nodes[place.name]
         self._replace(known, place.address, claim, Versions.parse(claim.versions), now)
         self._note_claim(Place(known.name, known.address), alive_message(known))
 
     def disown(self, place: Place) -> None:
-        """Broadcasts that the run of this member at another address has ended. A leave would remove its node from the catalog."""
+        """Broadcasts that an earlier run of this member, at another address, is dead. A leave message would remove the node from the
+        catalog."""
         if (claim := self._claims.get(place)) is not None:
             self._broadcasts.add(encode_message(Dead(incarnation=claim.incarnation, node=self._name, accuser=str(self.local.address))))
             self.drop_claim(place)
@@ -415,8 +421,8 @@ class Membership:
             self._claims[place] = message
 
     def _may_mean_claimant(self, known: Node, message: Dead) -> bool:
-        """Whether the message may be about a second process with this name: it has no address. Then it counts only as a suspicion, which a
-        living member refutes."""
+        """Whether a dead message may refer to a claimant instead of the known member; the message has no address. It then counts only as a
+        suspicion, which a living member refutes."""
         incarnations = [claim.incarnation for place, claim in self._claims.items() if place.name == known.name]
         is_its_leave = message.accuser == message.node and message.incarnation in incarnations
         return is_its_leave or (bool(incarnations) and message.incarnation > known.incarnation)
@@ -478,7 +484,7 @@ class Membership:
     def _replace(self, known: Node, address: Address, message: Alive, versions: Versions, now: float) -> None:
         changed_at = known.changed_at if known.state is NodeState.ALIVE else now
         heard = Node(known.name, address, message.meta, versions, message.incarnation, NodeState.ALIVE, changed_at)
-        # A member that has not heard of the end at the old address would refuse the new one. So that news stays in the queue.
+        # A member that has not heard of the death at the old address would refuse the new address. So that broadcast stays in the queue.
         self._becomes_alive(heard, message, overtakes=address == known.address or message.incarnation <= known.incarnation)
         if known.state.is_gone:
             self._events.append(NodeJoined(heard))

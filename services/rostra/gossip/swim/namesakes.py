@@ -1,7 +1,11 @@
-"""Finds out whether a claim to a name comes from a second process, or from a member that has moved (docs/design/gossip.md#name-conflicts).
+"""Detects name conflicts in a gossip pool: two running processes that stand for the same node (docs/design/gossip.md#name-conflicts).
 
-Both addresses are pinged in rounds. A ping has the name, so only a process with this name answers it, of whatever version. If both answer,
-there is a namesake. A claimant that answers gets the name as soon as ``membership`` permits it, without another message.
+A *claim* is an alive message that uses a member's name from another address. Either the member has moved, or there is a second process. The
+*holder* is the member that has the name, and the *rival* is the process that claims it.
+
+Both addresses are pinged in rounds. A ping carries the name, so only a process with this name responds, whatever its version. If both
+respond, there is a conflict, which the public API calls a *namesake*. A rival that responds gets the name as soon as ``membership`` permits
+it, without another message.
 
 A member with this member's node ID, or with its name in another case, is pinged in the same way: to the catalog, it is the same node.
 """
@@ -22,15 +26,15 @@ from rostra.gossip.wire.messages import Ack, Alive, Ping
 from rostra.gossip.wire.tags import decode_tags, same_id
 
 _SURE_ROUNDS: Final = 3
-"""Both processes must answer in so many rounds. A process that has just been replaced may still answer once."""
+"""Both processes must respond in this many rounds. A process that has just been replaced may still respond once."""
 _SILENT_ROUNDS: Final = 5
-"""A process that misses so many rounds no longer counts as living. After twice as many, its claim is forgotten."""
+"""A process that misses this many rounds no longer counts as living. After twice as many, its claim is forgotten."""
 _FIRST_SEQUENCE: Final = 2**31
-"""The failure detector counts from 0, once a second."""
+"""The first sequence number of these pings. It avoids those of the failure detector, which counts from 0, once a second."""
 
 
 class Namesake(Struct, frozen=True):
-    """The member at ``holder`` and the process at ``rival`` both live and stand for one node. If not ``lasts``, that has ended."""
+    """A name conflict: ``holder`` and ``rival`` are both running and stand for one node. If ``lasts`` is False, the conflict is over."""
 
     holder: Place
     rival: Place
@@ -38,7 +42,7 @@ class Namesake(Struct, frozen=True):
 
 
 class _Watch(Struct):
-    """One rival. ``sequence`` is that of its pings, and the next number is that of the pings of the holder."""
+    """The ping counts for one rival and its holder. The rival's pings use ``sequence``, and the holder's use the next number."""
 
     sequence: int
     rounds: int = 0
@@ -62,6 +66,7 @@ class Namesakes:
         self._interval_s = interval_s
         self._servers = servers
         self._relatives: set[Place] = set()
+        """Members that have another name in the pool, but would be this node in the catalog."""
         self._watches: dict[Place, _Watch] = {}
         self._by_sequence: dict[int, Place] = {}
         self._numbers = itertools.count(0, 2)
@@ -77,7 +82,7 @@ class Namesakes:
         return events
 
     def on_joined(self, node: Node) -> None:
-        """Begins to watch a member that has another name in the pool, but would be this node in the catalog."""
+        """Starts to watch a member that has another name in the pool, but would be this node in the catalog."""
         if len(self._relatives) < CLAIMS_MAX and self._is_relative(node):
             self._relatives.add(Place(node.name, node.address))
 
@@ -89,7 +94,7 @@ class Namesakes:
         return bool(own_id and its_id) and (own_id == its_id or node.name.lower() == local.name.lower())
 
     def on_ack(self, ack: Ack, now: float) -> bool:
-        """Returns whether the ack answers one of these pings."""
+        """Records an ack. Returns whether it is the response to one of this module's pings."""
         rival = self._by_sequence.get(ack.sequence & ~1)
         if rival is None:
             return False
@@ -104,8 +109,11 @@ class Namesakes:
         return True
 
     def on_ping(self, ping: Ping) -> bool:
-        """Returns whether this member has sent the ping itself. Then its machine still has the address of an earlier run, and this process
-        answers the probes for that run, which would never be seen to fail."""
+        """Returns whether this member has sent the ping itself.
+
+        In that case its machine still has the address of an earlier run, and this process responds to the probes for that run. The earlier
+        run would never be seen to fail, so it is declared dead here.
+        """
         rival = self._by_sequence.get(ping.sequence)
         if rival is None or Address(ping.source_ip, ping.source_port) != self._membership.local.address:
             return False
@@ -146,7 +154,8 @@ class Namesakes:
         return [send for rival in rivals for send in self._round(rival)]
 
     def _was_renamed(self, name: str) -> bool:
-        """Whether the member has failed, and its node ID lives on under another name. Then its name need not be kept for its return."""
+        """Whether the member has failed, and its node ID is now used under another name. Its name then need not be reserved for its
+        return."""
         membership = self._membership
         former = membership.nodes.get(name)
         if former is None or former.state is not NodeState.DEAD or not (node_id := decode_tags(former.meta).get("id", "").encode()):
@@ -156,7 +165,8 @@ class Namesakes:
         return any(same_id(former.meta, meta) for meta in metas)
 
     def _leaves_to_servers(self, rival: Place, watch: _Watch) -> bool:
-        """Whether this is a client that has watched a namesake of another member for long enough. In time, all members would ping it."""
+        """Whether this member is a client that has watched another member's conflict for long enough. Only servers keep watching, because
+        otherwise all members would eventually ping the rival."""
         local = self._membership.local
         is_long = watch.told is not None and watch.rounds > 4 * _SILENT_ROUNDS and watch.told.holder.name != local.name
         return is_long and local.address not in self._servers()
@@ -187,7 +197,8 @@ class Namesakes:
         return sends
 
     def _spread(self, claim: Alive, other: Address) -> list[Send]:
-        """Tells the other process and the servers. A refused claim is not gossiped on, so in a large pool they would not hear of it."""
+        """Sends a claim to the other process and to the servers. A refused claim is not gossiped on, so in a large pool they would not hear
+        of it."""
         return [Send(address, (claim,)) for address in (other, *self._servers()) if address != self._membership.local.address]
 
     def _living(self, name: str) -> Place | None:

@@ -43,7 +43,7 @@ ProbeOutput: TypeAlias = Send | PingStream
 
 
 class Acked(NamedTuple):
-    """The probed member has answered. ``payload`` is its coordinate if it answered directly, otherwise empty."""
+    """The probed member has responded. ``payload`` is its coordinate if it responded directly, otherwise empty."""
 
     node: Node
     payload: bytes
@@ -51,7 +51,7 @@ class Acked(NamedTuple):
 
 
 class Found(NamedTuple):
-    """A node that is not a member has answered a ``search`` at this address."""
+    """A node that is not a member has responded to a ``search`` at this address."""
 
     address: Address
 
@@ -88,7 +88,7 @@ class Prober(Struct):
     """Returns the addresses of the other living servers, if this member is a server."""
     udp: UdpEvidence = field(default_factory=UdpEvidence)
     unanswered: int = 0
-    """The last so many probes brought neither an ack nor a nack. While that number rises, this member is cut off."""
+    """How many probes in a row got neither an ack nor a nack. While this number rises, this member is probably partitioned."""
     _ring_position: int = 0
     _sequence: int = 0
     _round: _Round | None = None
@@ -118,7 +118,7 @@ class Prober(Struct):
         return outputs
 
     def search(self, name: str, address: Address) -> Ping:
-        """Returns the ping for a node that is not a member. Only a node of that name answers it. The oldest searches are forgotten."""
+        """Returns the ping for a node that is not a member. Only a node of that name responds to it. The oldest searches are forgotten."""
         if len(self._searches) >= _SEARCHES_MAX:
             del self._searches[next(iter(self._searches))]
         ping = self._ping(name)
@@ -126,8 +126,8 @@ class Prober(Struct):
         return ping
 
     def on_ack(self, message: Ack, now: float) -> Acked | Found | Send:
-        """Ends the current probe or a search, or passes the ack on to the requester of an indirect ping. Rejects any other ack as late or
-        replayed."""
+        """Completes the current probe or a search, or passes the ack on to the requester of an indirect ping. Rejects any other ack as late
+        or replayed."""
         self.udp.answer()
         if (address := self._searches.pop(message.sequence, None)) is not None:
             return Found(address)
@@ -148,7 +148,7 @@ class Prober(Struct):
         self._round.nacks = min(self._round.nacks + 1, self._round.expected_nacks)
 
     def on_stream_ack(self, sequence: int) -> None:
-        """Records that the probed member answered over TCP: it is alive, although its datagrams are lost."""
+        """Records that the probed member responded over TCP: it is alive, although its datagrams are lost."""
         if self._round is not None and self._round.sequence == sequence:
             self._round.stream_acked = True
 
@@ -181,7 +181,7 @@ class Prober(Struct):
             self.timing.indirect_checks, lambda node: node.state is NodeState.ALIVE and node.name not in (own, target.name)
         )
         if self.unanswered:
-            # After a failure of most members, random helpers are dead too. A server's nack shows that this member is not cut off.
+            # After a failure of most members, random helpers are dead too. A server's nack shows that this member is not partitioned.
             servers = set(self.fellow_servers()) - {target.address, *(helper.address for helper in helpers)}
             helpers += [node for node in self.membership.nodes.values() if node.address in servers] if servers else []
         for helper in helpers:
@@ -246,7 +246,7 @@ class _Source(TypedDict):
 
 
 def reply_address(message: Ping | IndirectPing, source: Address) -> Address:
-    """Returns the address to answer to: the source fields if both are set, otherwise the source of the datagram."""
+    """Returns the address to reply to: the source fields if both are set, otherwise the source of the datagram."""
     if message.source_ip and message.source_port:
         return Address(message.source_ip, message.source_port)
     return source

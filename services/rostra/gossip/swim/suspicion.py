@@ -38,7 +38,7 @@ def wanted_confirmations(members: int, timing: Timing) -> int:
 
 
 def minimum_timeout_s(members: int, timing: Timing) -> float:
-    """The minimum timeout. Grows with the logarithm of the pool size, as the time does that a refutation needs to spread."""
+    """The minimum timeout. Grows with the logarithm of the pool size, like the time that a refutation needs to spread."""
     scale = max(1.0, math.log10(max(1, members)))
     return timing.suspicion_mult * math.trunc(scale * 1000) / 1000 * timing.probe_interval_s
 

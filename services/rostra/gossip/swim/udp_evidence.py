@@ -1,4 +1,7 @@
-"""Tells blocked UDP from a slow machine (docs/design/gossip.md, "Faults of the network"). Load makes answers late; a firewall loses all."""
+"""Distinguishes blocked UDP from a slow machine, using the results of gossip probes (docs/design/gossip.md, "Faults of the network").
+
+A probe is a UDP ping with a TCP ping as a fallback. Load only delays the UDP responses, whereas a firewall drops all of them.
+"""
 
 from __future__ import annotations
 
@@ -9,27 +12,29 @@ from msgspec import Struct
 from rostra.gossip.swim.membership import Node
 
 OWN_PROBES: Final = 5
-"""This member is blocked after so many probes that only TCP has answered, without any response by UDP in between."""
+"""This member counts as blocked after this many probes that succeeded only over TCP, without any UDP response in between."""
 PEER_PROBES: Final = 2
-"""Another member is named after so many such probes of it."""
+"""Another member is reported after this many of its probes succeeded only over TCP."""
 ONE_WAY_PROBES: Final = 3
 """The limit if outgoing TCP is blocked too. It is lower than ``OWN_PROBES``, because each failed probe makes the next one longer."""
 _PEERS_MAX: Final = 1024
 
 
 class OnlyTcp(Struct, frozen=True):
-    """A member answers over TCP, but not over UDP. Told once, until it has answered over UDP again."""
+    """An event: a member responds over TCP, but not over UDP. It is not repeated until the member has responded over UDP again."""
 
     node: Node
 
 
 class UdpEvidence:
-    """Counts the probes that only TCP has answered."""
+    """Counts the probes that succeeded only over TCP."""
 
     def __init__(self) -> None:
         self.events: list[OnlyTcp] = []
         self._since_response = 0
+        """TCP-only probes since the last ack or nack over UDP."""
         self._since_datagram = 0
+        """TCP-only probes since any datagram arrived."""
         self._last_target = ""
         self._has_several_targets = False
         self._by_peer: dict[str, int] = {}
@@ -40,17 +45,17 @@ class UdpEvidence:
 
     @property
     def is_blocked(self) -> bool:
-        """Whether the fault is at this member. If only one member is silent and datagrams arrive, it is at that member."""
+        """Whether UDP is blocked at this member. If only one peer is silent while other datagrams arrive, the fault is at that peer."""
         if self._one_way_probes >= ONE_WAY_PROBES:
             return True
         return self._since_response >= OWN_PROBES and (self._has_several_targets or self._since_datagram >= OWN_PROBES)
 
     def datagram(self) -> None:
-        """A datagram has arrived."""
+        """Records that a datagram has arrived."""
         self._since_datagram = 0
 
     def answer(self, member: str = "") -> None:
-        """An ack or a nack has arrived, however late: UDP works in both directions. ``member`` has answered a probe."""
+        """Records an ack or a nack, however late: UDP works in both directions. ``member`` is the peer whose probe succeeded, if any."""
         self._since_response, self._last_target, self._has_several_targets = 0, "", False
         self._by_peer.pop(member, None)
         self._was_pinged = False
@@ -66,7 +71,7 @@ class UdpEvidence:
         self._was_pinged = False
 
     def only_tcp(self, node: Node) -> None:
-        """A probe has ended with a response over TCP alone."""
+        """Records a probe that succeeded only over TCP."""
         self._since_response += 1
         self._since_datagram += 1
         self._has_several_targets |= self._last_target not in ("", node.name)

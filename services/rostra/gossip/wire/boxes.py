@@ -1,6 +1,7 @@
 """AES-GCM encryption of datagrams and stream frames (gossip-wire section 4).
 
-A box is ``version u8 | nonce 12 | ciphertext | tag 16``. Version 0 adds PKCS#7 padding to the plaintext. We send version 1 and accept both.
+A box, the encrypted form of a message, is ``version u8 | nonce 12 | ciphertext | tag 16``. Version 0 adds PKCS#7 padding to the plaintext.
+We send version 1 and accept both.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ def open_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
 def _cipher(key: bytes) -> AESGCM:
     from cryptography.hazmat.primitives.ciphers.aead import (
         AESGCM,
-    )  # saves an unencrypted pool 20 ms and 8 MB
+    )  # imported late, which saves an unencrypted pool 20 ms and 8 MB
 
     return AESGCM(key)
 

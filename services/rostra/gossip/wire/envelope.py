@@ -1,4 +1,5 @@
-"""The outermost layers of datagrams and streams: label and encryption (gossip-wire sections 4 and 5)."""
+"""Adds and removes the outermost layers of gossip datagrams and streams: the pool's label and the encryption (gossip-wire sections 4 and
+5)."""
 
 from __future__ import annotations
 
@@ -19,9 +20,9 @@ FRAME_HEADER_BYTES: Final = _FRAME_HEADER.size
 class Envelope:
     """Adds and removes the label and the encryption of one pool.
 
-    ``entropy(n)`` returns ``n`` fresh random bytes of the system. Nonces must not repeat, so they never come from the seeded generator of
-    the cores. With a keyring but without ``verify_incoming``, unencrypted input is accepted too. Without ``verify_outgoing``, output is not
-    encrypted. Operators use these two settings to turn on encryption in a running cluster.
+    ``entropy(n)`` returns ``n`` fresh random bytes of the system. Nonces must not repeat, so they never come from the seeded generator that
+    the protocol logic uses. With a keyring but without ``verify_incoming``, unencrypted input is accepted too. Without ``verify_outgoing``,
+    output is not encrypted. Operators use these two settings to turn on encryption in a running cluster.
     """
 
     def __init__(
@@ -67,8 +68,8 @@ class Envelope:
             return data
 
     def label_size(self, data: bytes) -> int | None:
-        """Returns the size of the label header at the start of a datagram, or of the stream of the dialling side. None: more bytes are
-        needed.
+        """Returns the size of the label header at the start of a datagram, or of the stream of the dialling side. Returns None if more
+        bytes are needed.
 
         Rejects a wrong label, and a missing one if the pool has a label.
         """
@@ -95,7 +96,7 @@ class Envelope:
         return (self._label_header if dialled else b"") + message
 
     def frame_size(self, header: bytes) -> int:
-        """Returns the size of the box that follows this frame header."""
+        """Returns the size of the encrypted content that follows this frame header."""
         if self.keyring is None:
             raise WireError(Reason.ENCRYPTED, "the stream is encrypted and this pool has no keyring")
         size = int(_FRAME_HEADER.unpack(header)[1])

@@ -13,7 +13,7 @@ from rostra.gossip.wire.boxes import KEY_SIZES
 class Keyring:
     """An ordered set of keys, primary first. Never empty: a pool without encryption has no keyring.
 
-    ``is_private``: the keys reach this member outside gossip, so it ignores Serf's key queries."""
+    With ``is_private``, the keys are distributed outside gossip, so this member ignores Serf's key queries."""
 
     def __init__(self, keys: Sequence[bytes], *, is_private: bool = False) -> None:
         self.is_private = is_private

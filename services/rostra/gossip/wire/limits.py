@@ -48,7 +48,7 @@ FOREIGN_META_BYTES: Final = 1024
 """Another member's tags, encoded. Other implementations do not check this; correct senders use at most 512."""
 
 MEMBERS: Final = 65_536
-"""Members known at once. Further names are rejected as forged."""
+"""Members known at the same time. Further names are rejected as forged."""
 
 PACKET_COMPRESSED_BYTES: Final = 16 * 1024
 """Compressed content of a datagram. Real senders compress at most 1400 bytes, and decompression takes time."""

@@ -42,7 +42,8 @@ class RowState(enum.IntEnum):
 
 
 class Ping(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks ``node`` (empty: any receiver) for an ack, sent to the source fields or, without them, to the source of the datagram."""
+    """Requests an ack from ``node`` (empty: any receiver), to be sent to the source fields or, without them, to the source of the
+    datagram."""
 
     sequence: int
     node: str = ""
@@ -52,7 +53,7 @@ class Ping(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class IndirectPing(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks the receiver to ping ``node`` at the target address and, with ``nack``, to send a nack if it does not answer in time."""
+    """Requests that the receiver pings ``node`` at the target address and, with ``nack``, sends a nack if there is no response in time."""
 
     sequence: int
     node: str = ""
@@ -72,7 +73,7 @@ class Ack(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Nack(msgspec.Struct, frozen=True, kw_only=True):
-    """The indirect ping was sent but not answered: the path to the helper works, the target may have failed."""
+    """The indirect ping got no response: the path to the helper works, the target may have failed."""
 
     sequence: int
 

@@ -91,7 +91,7 @@ class QueryResponse(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Relay(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks the receiver to forward ``message`` (an encoded Serf message) unchanged to the destination."""
+    """Requests that the receiver forwards ``message`` (an encoded Serf message) unchanged to the destination."""
 
     ip: bytes
     port: int

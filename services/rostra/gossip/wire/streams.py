@@ -51,7 +51,7 @@ def _encode(message: StreamMessage) -> bytes:
 
 
 class StreamDecoder:
-    """Decodes the message that one side writes on a stream. ``dialled``: the bytes come from the dialling side."""
+    """Decodes the message that one side writes on a stream. ``dialled`` is True if that side opened the connection."""
 
     def __init__(self, envelope: Envelope, *, dialled: bool) -> None:
         self._envelope = envelope

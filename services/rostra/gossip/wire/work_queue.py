@@ -1,4 +1,5 @@
-"""Splits long work into steps, so that it never blocks the event loop for more than 10 ms. The cores stay independent of the loop.
+"""Splits long work into steps, so that it never blocks the event loop for more than 10 ms. The gossip protocol logic does no I/O, so it
+cannot yield to the loop itself.
 
 A task is a generator. Each ``yield`` ends a step, returns the cost of the step, and receives the time at which the next step runs.
 ``WorkQueue`` runs steps until the cost limit of one turn is reached, and continues in the next turn. The cost is counted, not measured, so
