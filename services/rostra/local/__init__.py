@@ -1,4 +1,5 @@
 """The local role: this node's services and checks. It stores them and syncs them to the catalog (anti-entropy), as Consul's agent does.
+
 Its entry point is ``rostra.agent.compose.local``.
 
 ``role``           the role as one object: builds and runs the parts below
@@ -15,21 +16,21 @@ Its entry point is ``rostra.agent.compose.local``.
 ``spellings``      IDs that differ only in case: two services here, one entry in the catalog
 ``runs``           runs the checks, each in a task of its own
 ``schedule``       when each check runs next
-``hurry``          which checks run before their turn
+``hurry``          which checks run ahead of their schedule
 ``checks``         one module for each kind of check
 ``push``           sends changes to the catalog and retries
 ``anti_entropy``   difference between this node and the catalog, and the commands that remove it
-``write_order``    the order of writes in which no failing instance appears healthy
+``write_order``    orders the writes so that no failing instance appears healthy
 ``credentials``    the tokens that an entry is written with
-``refusals``       when a refused entry is sent again, and which instances must leave because their failure is refused
-``tokens``         names the services whose token no longer exists
+``refusals``       when a refused entry is sent again, and which instances are removed because their failure was refused
+``tokens``         reports the services whose token no longer exists
 ``tags``           when the catalog's tags win over those of a registration
-``node_refusal``   what the agent says while another machine has its name or ID
+``node_refusal``   what the agent reports while another machine has its name or ID
 ``watched_writer`` notices when a refused change may be permitted now
-``callers``        callers that wait until the catalog has their change
+``callers``        requests that wait until the catalog has their change
 ``watches``        runs the handlers of the configuration's watches
 ``events``         receives user events from gossip, and passes them to their readers
-``orders``         maintenance that was asked for at another agent
+``orders``         maintenance mode that was requested through another agent
 ``event_buffer``   the last user events
 ``event_servicer`` EventService: converts between proto and domain types
 """

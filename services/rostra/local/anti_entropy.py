@@ -1,9 +1,11 @@
-"""Difference between this node and the catalog, and the commands that remove it. Pure.
+"""Compares this node's services and checks with the catalog, and plans the commands that bring the catalog in sync. Does no I/O.
 
-After https://developer.hashicorp.com/consul/docs/architecture/anti-entropy: a change is sent at once, and everything is compared at long
-intervals. This module remembers what the catalog is known to have. While a command is in flight, and after it failed, the catalog's
-entry is *unknown*; it is then sent again in any case, so that a change of leader loses nothing. Keys are those of the topic
-``node:NAME``, folded to lower case as the catalog compares them.
+As in https://developer.hashicorp.com/consul/docs/architecture/anti-entropy, a change is sent immediately, and everything is compared at
+long intervals. This module remembers what the catalog is known to have. While a command is in flight, and after it failed, the catalog's
+entry is *unknown*; it is then always sent again, so that a change of leader loses nothing.
+
+An *entry* is the node, a service or a check. Each has a *key*, as in the catalog's topic ``node:NAME``, folded to lower case as the catalog
+compares them. A key is *due* if it must be sent now.
 """
 
 from __future__ import annotations
@@ -27,29 +29,31 @@ from rostra.local.tags.overrides import TagOverrides
 from rostra.local.write_order import WriteOrder, owner_of
 
 CHECKS_AT_ONCE: Final = 32
-"""Most checks that one command carries together with their service."""
+"""Maximum number of checks that one command carries together with their service."""
 _SERF_HEALTH_KEY: Final = catalog_key(node_check_key(SERF_HEALTH))
-"""The leader keeps this check. An agent never removes it, even if it has had a check of its own with this ID."""
+"""The leader maintains this check. An agent never removes it, even if it has had a check of its own with this ID."""
 
 Entry = Node | Service | Check
 
 
 class Step(Struct, frozen=True):
-    """One command. ``action`` describes it in the log. ``leaves`` is what the catalog has under each affected key afterwards; None: no
-    entry. ``is_alone``: no other command should share a write with it, because it was refused before. ``after``: the keys of earlier
-    steps that must succeed first."""
+    """One command to send to the catalog."""
 
     command: Registration | Deregistration
     action: str
+    """Describes the command in the agent log."""
     leaves: Mapping[str, Entry | None]
+    """What the catalog has under each affected key after the command; None for a removed entry."""
     credentials: Credentials
     is_alone: bool = False
+    """Whether the command needs a write of its own, because it was refused before."""
     after: frozenset[str] = frozenset()
+    """The keys of earlier steps that must succeed first."""
 
 
 class AntiEntropy:
     """Compares ``state`` with the catalog. If only the output of a check changed, the update is delayed by ``check_update_interval_s``.
-    ``tokens`` are those of the agent; None: access control is off."""
+    ``tokens`` are the agent's own tokens, or None if access control is off."""
 
     def __init__(self, state: LocalState, tokens: OwnTokens | None = None, *, check_update_interval_s: float) -> None:
         self.tags = TagOverrides(state)
@@ -57,12 +61,13 @@ class AntiEntropy:
         self._credentials = CredentialRules(tokens)
         self._check_update_interval_s = check_update_interval_s
         self._left_to_leader = {catalog_key(node_service_key(each)) for each in state.own_services() if tokens is not None}
-        """With access control, only the leader registers the built-in services: an agent's token needs no right on them."""
+        """With access control, only the leader registers the built-in services: an agent's token needs no permission on them."""
         self._there: dict[str, Entry | None] = {}
-        """The catalog's entries by key; None: unknown."""
+        """The catalog's entries by key. The value is None if the entry is unknown."""
         self._is_blind = True
         """Whether ``_there`` is only assumed, because the catalog was not read."""
         self._differing: dict[str, None] = {}
+        """The keys that must be sent now, as an ordered set."""
         self._unsynced_since: dict[str, float] = {}
         """Since when each key has been due or refused without a successful write, the oldest first."""
         self._under_way: set[str] = set()
@@ -91,7 +96,7 @@ class AntiEntropy:
 
     @property
     def unsynced_since(self) -> Mapping[str, float]:
-        """The keys of which the catalog lacks a change, with the time of that change, the oldest first. A delayed output is none."""
+        """The keys with a change that the catalog lacks, and the time of that change, oldest first. Delayed check outputs do not count."""
         return self._unsynced_since
 
     @property
@@ -121,7 +126,7 @@ class AntiEntropy:
             self._judge(catalog_key(key), now)
 
     def assumed(self, keys: Iterable[str]) -> set[str]:
-        """Returns those of ``keys``, and of the checks of their services, that are not sent because the catalog had them before."""
+        """Returns the keys that will not be sent because the catalog had them earlier, among ``keys`` and the checks of their services."""
         found = set(keys)
         for key in tuple(found):
             if isinstance(here := self._here(key), Service):
@@ -132,7 +137,8 @@ class AntiEntropy:
         return self._there.get(key) is not None and key not in self._differing
 
     def verify(self, key: str, value: Value | None, now: float) -> None:
-        """Makes an ``assumed`` entry due unless it equals ``value``, which the catalog has now. None: it is missing."""
+        """Marks an entry that was assumed to be in sync as due, unless it equals ``value``. That is what the catalog has now, or None if
+        the entry is missing."""
         key = catalog_key(key)
         here = self._here(key)
         if here is None or not self._is_assumed(key):
@@ -144,9 +150,12 @@ class AntiEntropy:
             self._judge(key, now)
 
     def compare(self, values: Iterable[Value], now: float, *, is_blind: bool = False, hides: bool = False) -> None:
-        """Compares everything. ``values`` are all entries of this node in the catalog (the topic ``node:NAME``). Unknown entries stay
-        unknown until they are sent again: a command without a result may still take effect later. ``is_blind``: the
-        catalog cannot be read, and is taken as empty. ``hides``: it has further entries, which the agent's token may not read."""
+        """Compares everything. ``values`` are all entries of this node in the catalog.
+
+        Unknown entries stay unknown until they are sent again, because a command without a result may still take effect later. ``is_blind``
+        means that the catalog cannot be read, and is treated as empty. ``hides`` means that it has further entries, which the agent's token
+        may not read.
+        """
         self._is_blind = is_blind
         unknown = dict.fromkeys(key for key, value in self._there.items() if value is None)
         if hides:  # a due removal must not be forgotten because its entry is hidden
@@ -196,7 +205,8 @@ class AntiEntropy:
                 yield from self._steps_up_to(wanted)
 
     def _steps_up_to(self, last: str) -> Iterator[Step]:
-        """A depth-first search. It skips the keys on its path, which breaks the cycle if two services swap their checks."""
+        """Yields the steps that must precede ``last``, and then its own. The depth-first search skips the keys on its path, which breaks
+        the cycle if two services swap their checks."""
         path = {last: self._before(last)}
         while path:
             key, before = next(reversed(path.items()))
@@ -213,12 +223,12 @@ class AntiEntropy:
         return key in self._differing and key not in self._under_way
 
     def is_ready(self, step: Step) -> bool:
-        """Whether the catalog has applied all that the step must follow."""
+        """Whether the catalog has applied all steps that this step must follow."""
         return not any(key in self._there and self._there[key] is None for key in step.after)
 
     def withdrawals(self, refused: Step) -> Iterator[Step]:
-        """Yields the removals of the instances that stay healthy in the catalog because it has refused a failed check on its own.
-        The caller must treat them as those of ``steps``."""
+        """Yields steps that remove the instances which would stay healthy in the catalog, because it has refused their failed check. The
+        caller must handle them like the results of ``steps``."""
         key, check = next(iter(refused.leaves.items()))
         if not isinstance(check, Check) or key not in self._hidden or self._state.awaits_result(check):
             return
@@ -264,9 +274,11 @@ class AntiEntropy:
             self._judge(key, now)
 
     def refused(self, step: Step, now: float, jitter: float = 1.0, error: str = "") -> bool:
-        """Records that the catalog refused the step. Its entries are sent again after they change, or after a pause. Returns whether this
-        is news, and not the refusal of the same entry again. If the catalog may have an older state of a refused service, its checks stay
-        due: on their own they need fewer permissions."""
+        """Records that the catalog refused the step. Returns False if this only repeats an earlier refusal of the same entry.
+
+        The entries are sent again after they change, or after a pause. If the catalog may have an older state of a refused service, its
+        checks stay due, because on their own they need fewer permissions.
+        """
         is_news, service = False, step.command.service if isinstance(step.command, Registration) else None
         for key, value in step.leaves.items():
             here = self._here(key)
@@ -285,6 +297,7 @@ class AntiEntropy:
             self._judge(key, now)
 
     def _judge(self, key: str, now: float) -> None:
+        """Decides whether ``key`` is due, and updates the bookkeeping that depends on that."""
         here = self._here(key)
         self._decide(key, here, now)
         self._order.follow(key, here, self._there.get(key), now, is_due=key in self._differing)
@@ -334,7 +347,8 @@ class AntiEntropy:
             self._output_due.pop(key, None)
 
     def _may_return(self, there: Entry | None) -> bool:
-        """Whether the entry is a service from before the start whose source has not answered yet, or a check of such a service."""
+        """Whether the entry is a service, or a check of one, from before the agent's start whose source (such as Docker) has not listed its
+        services yet."""
         if isinstance(there, Check):
             there = self._there.get(catalog_key(node_service_key(there.service_id)))
         return isinstance(there, Service) and self._state.may_be_defined(there) and self._state.service(there.id) is None
@@ -384,7 +398,7 @@ class AntiEntropy:
                 command = Registration(node, skip_node_update=True, checks=(_for_catalog(here),))
                 return Step(command, f"check '{here.check_id}'", {key: here}, self._credentials_of(here), is_alone=key in self._refusals)
             case _:
-                pass  # it is gone here: removed below
+                pass  # it no longer exists on this node, so it is removed below
         kind, _, folded = key.partition(SEPARATOR)
         match self._there[key]:
             case Service(id=name) | Check(check_id=name):
@@ -403,7 +417,8 @@ class AntiEntropy:
         return Step(command, f"removal of service '{service_id}'", {key: None, **gone}, credentials, is_alone=key in self._refusals)
 
     def _credentials_to_remove_check(self, key: str) -> Credentials:
-        """The token of the service comes last: if a rule denies the service, the agent's token cannot remove a failing check."""
+        """Returns the tokens for removing a check. The service's token is added last: if a rule denies the service, the agent's token
+        cannot remove a failing check."""
         credentials = self._credentials.for_removal(self._tokens.get(key, ""))
         there = self._order.check_there(key)
         service = None if there is None else self._state.service(there.service_id)
@@ -415,7 +430,7 @@ class AntiEntropy:
         return self._tokens.get(catalog_key(node_service_key(check.service_id)))
 
     def _credentials_of(self, here: Service | Check) -> Credentials:
-        # Maintenance that was ordered elsewhere has no token, and takes that of its service.
+        # A maintenance check that was requested through another agent has no token, and uses that of its service.
         service = self._state.service(here.service_id) if isinstance(here, Check) and here.type == MAINTENANCE else None
         own, is_defined = self._state.token(here), self._state.is_defined(service or here)
         if isinstance(here, Check):
@@ -439,7 +454,7 @@ class AntiEntropy:
                 yield check
 
     def _is_taken_over(self, key: str, check: Check) -> bool:
-        """Whether the catalog has the check at another owner, which stays."""
+        """Whether the catalog has the check under another owner (a service or the node) that still exists."""
         there = self._order.check_there(key)
         return there is not None and owner_of(there) != owner_of(check) and self._here(owner_of(there)) is not None
 

@@ -1,4 +1,4 @@
-"""Callers that wait until the catalog has their change."""
+"""Lets requests that changed a service or check of this node wait until the catalog has the change. A *key* names one such entry."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rostra.common.tracing.steps import NO_STEP, STEP, Step
 
 
 class _Caller(Struct, eq=False):
-    """``left``: keys that the catalog does not have yet."""
+    """One waiting request. ``left`` are the keys that the catalog does not have yet, and ``step`` is the request's tracing context."""
 
     left: set[str]
     done: asyncio.Future[None]
@@ -19,21 +19,21 @@ class _Caller(Struct, eq=False):
 
 
 class Callers:
-    """Waiting callers, by the keys that they wait for."""
+    """The waiting requests, by the keys that they wait for."""
 
     def __init__(self) -> None:
         self._by_key: dict[str, list[_Caller]] = {}
 
     def keys(self) -> Collection[str]:
-        """Returns all keys with a waiting caller, in the order of arrival."""
+        """Returns all keys with a waiting request, in the order of arrival."""
         return tuple(self._by_key)
 
     def step_of(self, keys: Iterable[str]) -> Step:
-        """The step of the first followed request that waits for one of ``keys``."""
+        """Returns the tracing context of the first traced request that waits for one of ``keys``."""
         return next((caller.step for key in keys for caller in self._by_key.get(key, ()) if caller.step.trace), NO_STEP)
 
     async def wait(self, keys: Iterable[str], timeout_s: float) -> bool:
-        """Waits until all ``keys`` are settled. Returns False if this takes longer than ``timeout_s``."""
+        """Waits until all ``keys`` are in sync. Returns False if this takes longer than ``timeout_s``."""
         caller = _Caller(set(keys), asyncio.get_running_loop().create_future(), STEP.get())
         for key in caller.left:
             self._by_key.setdefault(key, []).append(caller)
@@ -50,7 +50,7 @@ class Callers:
         return True
 
     def settle(self, keys: Iterable[str]) -> None:
-        """Marks ``keys`` as in sync, and wakes the callers that wait for no other key."""
+        """Marks ``keys`` as in sync, and wakes the requests that wait for no other key."""
         for key in keys:
             for caller in self._by_key.pop(key, ()):
                 caller.left.discard(key)

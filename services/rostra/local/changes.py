@@ -1,4 +1,5 @@
-"""Makes changes of registrations durable before they take effect. A change that cannot be written has no effect.
+"""Makes changes to this node's registered services and checks durable before they take effect. A change that cannot be written has no
+effect.
 
 Removals and maintenance are the exceptions, so that a host with a full disk can be drained. They take effect, and are written later.
 
@@ -33,7 +34,8 @@ RETRY_S: Final = 1.0
 
 
 class Changes:
-    """The only way to change the registrations in ``state``. ``applied`` is called after each batch and returns the changed keys."""
+    """The only way to change the registrations in ``state``. ``applied`` is a callback that runs after each batch and returns the changed
+    keys."""
 
     def __init__(self, state: LocalState, store: LocalStore, applied: Callable[[], Set[str]]) -> None:
         self._state = state
@@ -45,7 +47,7 @@ class Changes:
         self._waiting: list[_Waiting] = []
         self._news = asyncio.Event()
         self._batch = asyncio.Lock()
-        """Held from the rehearsal of a batch until it has taken effect. No registration may change in between."""
+        """Held from the trial run of a batch on the copy until it has taken effect. No registration may change in between."""
         self._thread = DiskThreads(1, "local store")
 
     def open(self, make: Callable[[LocalState, dict[str, Registered], float], None]) -> None:
@@ -76,8 +78,8 @@ class Changes:
         return await done
 
     async def reap(self) -> list[str]:
-        """Removes the services that were critical for too long, and returns their IDs. The disk follows, because a service could recover
-        during the write."""
+        """Removes the services that were critical for too long, and returns their IDs. The disk is updated afterwards, because a service
+        could recover during the write."""
         async with self._batch:
             reaped = self._state.reap(asyncio.get_running_loop().time())
             keys = self._applied()
@@ -145,6 +147,7 @@ class Changes:
         return keys
 
     def _defer(self, keys: Set[str], failure: Exception) -> None:
+        """Marks the keys for a later write, and reports the disk failure as a persistent problem in ``rostra status``."""
         if keys:
             self._unstored = {*self._unstored, *keys}
             troubles.report("unstored", str(failure).removeprefix(NOTHING_CHANGED))

@@ -19,7 +19,7 @@ from rostra.views.access.callers import Callers, present_caller
 
 
 class Agent(Protocol):
-    """The processes that run the roles, as AgentService uses it."""
+    """The interface through which AgentService controls the agent's processes."""
 
     @property
     def identity(self) -> Identity: ...
@@ -40,7 +40,7 @@ class Agent(Protocol):
         ...
 
     async def join(self, addresses: Sequence[str], *, wan: bool) -> int:
-        """Returns the number of addresses that answered."""
+        """Returns the number of addresses that responded."""
         ...
 
     async def leave(self) -> None:
@@ -63,7 +63,7 @@ class Agent(Protocol):
 
 
 class ControlServicer:
-    """Without ``tokens`` and ``callers``, access control is off."""
+    """The base class of ``AgentServicer``. With ``tokens=None`` and ``callers=None``, access control is off."""
 
     def __init__(self, agent: Agent, node: str, tokens: OwnTokens | None, callers: Callers | None) -> None:
         self._agent = agent
@@ -126,7 +126,7 @@ class ControlServicer:
                     yield line
 
     async def _guard(self, level: Level = Level.READ) -> Guard:
-        """What the present request may do. Raises ``PermissionDenied`` if its token is unknown."""
+        """Returns the permission checker for the current request. Raises ``PermissionDenied`` if its token is unknown."""
         if self._callers is None:
             return OPEN
         if level is Level.WRITE:  # the catalog cannot refuse the change later: anti-entropy may send it with another token
@@ -134,5 +134,5 @@ class ControlServicer:
         return Guard(await present_caller(self._callers))
 
     async def _require_agent(self, level: Level) -> None:
-        """Raises ``PermissionDenied`` if the present request may not read or change the agent itself."""
+        """Raises ``PermissionDenied`` if the current request may not read or change the agent itself."""
         (await self._guard(level)).require(Resource.AGENT, level, self._node)

@@ -1,7 +1,11 @@
-"""State of this node's services and checks. It is authoritative for the node's entries in the catalog.
+"""The state of this node's services and checks. It is authoritative for the node's entries in the catalog.
 
-Pure: times are seconds of one monotonic clock, passed as ``now``. Every method either succeeds completely, or raises and changes
-nothing. ``take_changes`` returns the keys of what changed, for the sync with the catalog (``anti_entropy``) and for the check runs
+An entry (a service or check) is either *registered* through the API, or *defined* by a configuration file or by another *source*, such as
+Docker or Kubernetes. An *origin* is one object of such a source, for example a container. After a start, a source is *awaited* until it has
+listed its services. Each entry has a *key*, made of its kind and ID.
+
+This module does no I/O: times are seconds of one monotonic clock, passed as ``now``. Every method either succeeds completely, or raises and
+changes nothing. ``take_changes`` returns the keys of what changed, for the sync with the catalog (``anti_entropy``) and for the check runs
 (``runs``). Registrations are stored on disk; current statuses and outputs are not.
 """
 
@@ -30,7 +34,7 @@ from rostra.local.spellings import Spellings, catalog_key
 
 NO_TOKENS: Final[Mapping[str, str]] = {}
 MAX_RESULT_LENGTH: Final = MAX_OUTPUT_BYTES + 4096
-"""Most characters in the result of a run. Runners limit the body, but not the text around it, such as an HTTP status line."""
+"""Maximum number of characters in the result of a run. Runners limit the body, but not the text around it, such as an HTTP status line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +76,8 @@ class LocalState:
         self._defined_services: set[str] = set()
         self._defined_checks: set[str] = set()
         self._inherited: set[str] = set()
-        """The defined checks whose service a registration has replaced. They stay with it if its definition is removed."""
+        """Checks from a file whose service was replaced by a registration. They stay with that service if the file's definition is
+        removed."""
         self._origins: dict[str, Origin] = {}
         """The origin of each entry that a source other than the files defines, by key."""
         self._keys_of: dict[Origin, tuple[str, ...]] = {}
@@ -82,13 +87,14 @@ class LocalState:
         self._early_checks: dict[str, Registered] = {}
         """Stored checks, such as maintenance, whose service an awaited source may still define, by key."""
         self._early_statuses: dict[str, tuple[HealthStatus, str, float]] = {}
-        """Status, output and end of stored heartbeats and results whose check an awaited source may still define, by ID."""
+        """Status, output and expiry time of stored heartbeats and results whose check an awaited source may still define, by ID."""
         self._output_max_size = output_max_size
         self._changes: set[str] = set()
         self._tokens: dict[str, str] = {}
         """Secrets of the tokens that registered the entries, by key."""
         self._first_outputs: dict[str, bool] = {}
-        """The checks of which no output was sent since their registration, by ID, each with whether it has had one."""
+        """The checks for which no output was sent to the catalog since their registration, by ID. The value says whether there is an output
+        yet."""
 
     def copy(self) -> LocalState:
         """Returns an independent copy, without pending changes."""
@@ -168,8 +174,8 @@ class LocalState:
         return self._spellings.latest_first(key)
 
     def token(self, entry: Service | Check) -> str:
-        """Returns the secret of the token that registered the entry, for a check else that of its service; empty: a token of the agent
-        applies."""
+        """Returns the secret of the token that registered the entry. A check without one uses that of its service. An empty string means
+        that a token of the agent applies."""
         if not self._tokens:
             return ""
         if isinstance(entry, Service):
@@ -187,7 +193,7 @@ class LocalState:
         return key in self._origins
 
     def origin(self, key: str) -> Origin | None:
-        """What defines the entry, if that is a source other than the files."""
+        """Returns the origin that defines the entry, or None if it comes from a file or a request."""
         return self._origins.get(key)
 
     def has_origin(self, origin: Origin) -> bool:
@@ -308,8 +314,8 @@ class LocalState:
         self._follow_aliases(now)
 
     def set_maintenance(self, service_id: str, *, enable: bool, reason: str, token: str = "", now: float) -> None:
-        """Starts or ends maintenance of a service, or of the node if ``service_id`` is empty. Maintenance is a critical check. ``token`` is
-        used if the service has none, because that of a person may be deleted soon."""
+        """Enables or disables maintenance of a service, or of the node if ``service_id`` is empty. Maintenance is a critical check.
+        ``token`` is used if the service has none, because an operator's token may be deleted soon."""
         if service_id and service_id not in self._services:
             raise rules.unknown_service(service_id)
         check_id = maintenance_check_id(service_id)
@@ -322,11 +328,13 @@ class LocalState:
         self._follow_aliases(now)
 
     def define(self, definitions: Definitions, now: float, origin: Origin | None = None) -> None:
-        """Applies the definitions of ``origin``, or of the configuration files, and removes what only its previous definitions had. Checks
-        that exist already keep their status, unless they have the type ``STATED``.
+        """Applies the definitions of ``origin``, or of the configuration files, and removes what only their previous definitions had.
+        Existing checks keep their status, unless they have the type ``STATED``, whose status the source sets.
 
-        A file takes an ID from a registration, and from an origin, which then loses all its entries. An origin takes none: this raises
-        ``Conflict``. An origin has only services, and its cost does not depend on the number of other entries."""
+        A file may take over an ID from a registration, or from an origin, which then loses all its entries. An origin may not take over an
+        ID: that raises ``Conflict``. An origin defines only services, and applying it takes a time that does not depend on the number of
+        other entries.
+        """
         if origin is not None:
             self._define_origin(definitions, now, origin)
             return
@@ -336,11 +344,13 @@ class LocalState:
         vars(self).update(vars(other))
 
     def await_source(self, source: str) -> None:
-        """Keeps what may belong to services of this source from before the start, until ``stop_awaiting``. Call it before ``restore``."""
+        """Keeps the stored checks and statuses that may belong to this source's services, until ``stop_awaiting``. Call it before
+        ``restore``."""
         self._awaited_sources |= {source}
 
     def note_overdue(self, source: str) -> bool:
-        """Lets the services of an awaited source leave the catalog, but keeps their stored checks. Returns whether this is news."""
+        """Lets the services of an awaited source be removed from the catalog, but keeps their stored checks. Returns False if the source
+        was already overdue."""
         is_news = source not in self._overdue_sources
         self._overdue_sources |= {source}
         return is_news
@@ -404,19 +414,19 @@ class LocalState:
             else:
                 self._checks[check_id] = replace(record, successes=0)
             self._set(check_id, status, output, now)
-            self._first_outputs[check_id] = False  # the first one is that of the next heartbeat or run
+            self._first_outputs[check_id] = False  # the first output is that of the next heartbeat or run
             self._follow_aliases(now)
 
     def await_results(self) -> None:
-        """Lets each check that is run, or that follows another one, have the status that the catalog has, until its own first result. A
-        critical status before that would end the sessions that are bound to the check."""
+        """Makes checks keep the status that the catalog has, until their own first result. TTL and maintenance checks are excluded. A
+        critical status before that result would invalidate the sessions that are bound to the check."""
         self._has_awaited = True
         for check_id, record in self._checks.items():
             if not record.check.definition.ttl_s and record.check.type != MAINTENANCE:
                 self._checks[check_id] = replace(record, awaits_result=True)
 
     def awaits_result(self, entry: Service | Check) -> bool:
-        """Whether the check, or a check of the service, awaits its first result. The same holds for each other check of its service."""
+        """Whether the entry awaits a first check result. A service and all its checks do so as long as any one of those checks does."""
         service_id = entry.id if isinstance(entry, Service) else entry.service_id
         check_ids = (entry.check_id,) if isinstance(entry, Check) and not service_id else self._of_service.get(service_id, ())
         return self._has_awaited and any(self._checks[each].awaits_result for each in check_ids)
@@ -425,7 +435,7 @@ class LocalState:
         """Takes status and output from the catalog's entry, if the check awaits its first result."""
         record = self._checks.get(there.check_id)
         if record is not None and record.awaits_result and self._set(there.check_id, there.status, there.output, now):
-            self._first_outputs[there.check_id] = False  # the first one is that of its first run
+            self._first_outputs[there.check_id] = False  # the first output is that of its first run
             self._follow_aliases(now)
 
     def observe(self, check_id: str, status: HealthStatus, output: str, now: float) -> None:
@@ -497,7 +507,7 @@ class LocalState:
         return rules.accepted_service(self.node.name, service, checks)
 
     def _holders(self, key: str) -> list[Origin | None]:
-        """Returns the origin of each entry that has this key in any case; None for one of a file or a request."""
+        """Returns the origin of each entry that has this key, ignoring case. The origin is None for an entry from a file or a request."""
         kind = key.partition(SEPARATOR)[0]
         return [self._origins.get(f"{kind}{SEPARATOR}{each}") for each in self._spellings.latest_first(key)]
 
@@ -567,7 +577,8 @@ class LocalState:
         self._checks[check.check_id] = replace(self._checks[check.check_id], successes=MANY)
 
     def _has_inherited_script(self, service_id: str) -> bool:
-        """Whether the service goes with its files, because a script must not outlive its file, nor an instance its check."""
+        """Whether the service has inherited a script check from a file. It is then removed with that file, because a script must not
+        outlive its file, and an instance must not outlive its check."""
         inherited = self._inherited.intersection(self._of_service.get(service_id, ()))
         return any(rules.is_script(self._checks[check_id].check) for check_id in inherited)
 
@@ -694,7 +705,7 @@ class LocalState:
         if (record := self._checks[check_id]).awaits_result:
             self._checks[check_id] = replace(record, awaits_result=False)
             self._changes.add(node_check_key(check_id))
-            if service_id := record.check.service_id:  # they may have been held back with it
+            if service_id := record.check.service_id:  # the service and its other checks may have been withheld from the catalog
                 self._changes |= {node_service_key(service_id), *map(node_check_key, self._of_service[service_id])}
         self._set(check_id, status, output[:MAX_RESULT_LENGTH], now)
 

@@ -1,8 +1,8 @@
-"""The tokens that an entry of this node is written with, in the order in which they are tried. Pure.
+"""Chooses the ACL tokens with which this node's entries are written to the catalog, and the order in which they are tried. Does no I/O.
 
-As in Consul, a registration uses the token that made it, and the node that of the agent. A removal may use any of them: otherwise a service
-whose token was deleted first could never be removed (https://github.com/hashicorp/consul/issues/8078). So may a check: otherwise its
-failure would not reach the catalog.
+As in Consul, a registration uses the token that created it, and the node uses the agent's token. A removal may use any of them: otherwise a
+service whose token was deleted first could never be removed (https://github.com/hashicorp/consul/issues/8078). So may a check update:
+otherwise its failure would not reach the catalog.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ class OwnTokens(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """``secrets`` has at least one item; an empty one stands for the anonymous token. ``is_bound``: only the first token may decide, unless
-    it does not exist any more."""
+    """The token secrets to try for one write, in order. There is at least one; an empty secret stands for the anonymous token. With
+    ``is_bound``, the others are tried only if the first token no longer exists."""
 
     secrets: tuple[str, ...] = field(default=("",), repr=False)
     is_bound: bool = False
@@ -47,17 +47,19 @@ ANONYMOUS: Final = Credentials()
 
 
 class CredentialRules:
-    """Without ``tokens``, the agent has none of its own: an entry has only the token that made it."""
+    """Builds the ``Credentials`` for each kind of write. If ``tokens`` is None, the agent has no tokens of its own, and an entry has only
+    the token that created it."""
 
     def __init__(self, tokens: OwnTokens | None) -> None:
         self._tokens = tokens
 
     def for_node(self) -> Credentials:
-        """For the node itself, and for reading what the catalog has of it."""
+        """Returns the tokens for writing the node itself, and for reading its entries in the catalog."""
         return _first_to_last(self._tokens.for_agent) if self._tokens is not None else ANONYMOUS
 
     def for_registration(self, own: str, *, is_defined: bool) -> Credentials:
-        """``own``: the token that made the registration; empty: none. ``is_defined``: a file or another source has made it."""
+        """Returns the tokens for a registration. ``own`` is the token that created it, or empty. ``is_defined`` means that it comes from a
+        file or another source, such as Docker."""
         tokens = self._tokens
         if tokens is None:
             return _first_to_last(own, "", is_bound=bool(own))
@@ -65,7 +67,8 @@ class CredentialRules:
         return _first_to_last(first, tokens.for_agent, tokens.for_requests, is_bound=bool(own))
 
     def for_check(self, own: str, of_service: str, *, is_defined: bool) -> Credentials:
-        """For a check on its own. The agent has judged the right of each request that made or changed the check (``guard``)."""
+        """Returns the tokens for a check that is written without its service. Falling back is safe, because the agent has authorized each
+        request that created or changed the check."""
         first = self.for_registration(own, is_defined=is_defined).secrets[0]
         return _first_to_last(first, *self.for_removal(of_service).secrets)
 
@@ -75,6 +78,7 @@ class CredentialRules:
 
 
 def _first_to_last(*secrets: str, is_bound: bool = False) -> Credentials:
-    """The last one may be empty: without a default token, the anonymous one takes its place. It is tried last."""
+    """Returns the distinct secrets in order. Empty ones are skipped, except the last: without a default token, the anonymous token is tried
+    last."""
     distinct = dict.fromkeys((*filter(None, secrets), secrets[-1]))
     return Credentials(tuple(distinct), is_bound)

@@ -1,4 +1,5 @@
-"""Asyncio shell of the local role: passes changes, check results and time to the state, and the state's changes to the catalog."""
+"""Runs the local role on asyncio: applies registrations, check results and timers to this node's state, and passes the resulting changes to
+the check runner and to the catalog sync."""
 
 from __future__ import annotations
 
@@ -40,14 +41,17 @@ REAP_S: Final = 30.0
 """Interval at which services are deregistered whose checks have been critical for too long, as in Consul."""
 
 LOGGED_OUTPUT: Final = 200
-"""Most characters of a check's output in the log, from its first line. The catalog has the whole output."""
+"""Maximum number of characters of a check's output in the log, from its first line. The catalog has the whole output."""
 
 _ENTRIES = Gauge("rostra_local_entries", "Services and checks of this node", ["kind"])
 
 
 class LocalDriver:
-    """Owns the state. ``tokens`` are those of the agent; None: access control is off. ``wall`` returns wall-clock time, which stored TTL
-    states need: it stays comparable after a restart."""
+    """Owns the state of this node's services and checks.
+
+    ``tokens`` are the agent's own tokens, or None if access control is off. ``wall`` returns wall-clock time, which stored TTL states need,
+    because it stays comparable after a restart.
+    """
 
     def __init__(
         self,
@@ -108,12 +112,12 @@ class LocalDriver:
 
     @property
     def synced(self) -> bool:
-        """Whether the first complete sync with the catalog has ended."""
+        """Whether the first complete sync with the catalog has finished."""
         return self._push.synced
 
     @property
     def is_refused(self) -> bool:
-        """Whether the catalog keeps the name or the ID of this node for another machine."""
+        """Whether the catalog reserves the name or the ID of this node for another machine."""
         return self._push.is_refused
 
     @property
@@ -126,16 +130,16 @@ class LocalDriver:
         return self._push.refused_entries
 
     def refusals(self) -> list[RefusedEntry]:
-        """As ``Push.refusals``."""
+        """Returns the registrations that the catalog refuses."""
         return self._push.refusals()
 
     def lag(self) -> Lag | None:
-        """As ``Push.lag``."""
+        """Returns since when the oldest change has waited for the catalog, or None if none waits."""
         return self._push.lag()
 
     def load(self, definitions: Definitions, *, with_scripts: bool, is_moving: bool = False) -> None:
         """Loads the definitions of the files, and the stored registrations that no file defines. Stored script checks are left out unless
-        ``with_scripts``. ``is_moving``: the node comes from Consul. Raises ``RostraError``."""
+        ``with_scripts``. ``is_moving`` means that the node is being migrated from Consul. Raises ``RostraError``."""
 
         def take(state: LocalState, kept: dict[str, Registered], now: float) -> None:
             # A check in a file may belong to a stored service, which must exist first.
@@ -177,16 +181,18 @@ class LocalDriver:
         await self._writes.settle()
 
     async def change_here(self, make: Change) -> None:
-        """As ``change``, but does not wait for the catalog."""
+        """Like ``change``, but does not wait for the catalog."""
         await self._changes.make(make)
 
     def note_overdue(self, source: str) -> None:
-        """Removes what is left of this source from the catalog. Its instances are still in maintenance when they return."""
+        """Removes from the catalog the old services of a source, such as Docker, that has not listed its services in time. Their
+        maintenance mode is kept for their return."""
         if self.state.note_overdue(source):
             self._push.compare_soon()
 
     async def stop_awaiting(self, source: str) -> None:
-        """Removes what is left of this source from before the start, here and in the catalog. Raises as ``change`` does."""
+        """Removes the services from before the start that the source has not listed again, here and in the catalog. Raises as ``change``
+        does."""
         await self._changes.make(lambda state, now: state.stop_awaiting(source))
         self._push.compare_soon()
 
@@ -240,7 +246,7 @@ class LocalDriver:
             group.create_task(self._reap(), name="local: reaper")
 
     def close(self, *, has_left: bool = False) -> None:
-        """Closes the files. Call it after ``run`` has ended, or if ``run`` was never called. Stores the statuses of the checks for
+        """Closes the files. Call it after ``run`` has returned, or if ``run`` was never called. Stores the statuses of the checks for
         the next start, unless the node ``has_left`` the cluster."""
         if has_left:
             self._results.clear()

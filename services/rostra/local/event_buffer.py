@@ -13,7 +13,8 @@ REMEMBERED: Final = 256
 
 
 class EventBuffer:
-    """A position counts all events that were ever added. A reader keeps the position up to which it has read."""
+    """A ring buffer of events. An event's *position* is the number of events that were added before it. Each reader keeps the position up
+    to which it has read."""
 
     def __init__(self) -> None:
         self._events: deque[Event] = deque(maxlen=REMEMBERED)
@@ -33,12 +34,12 @@ class EventBuffer:
         return True
 
     def position_after(self, event_id: str) -> int | None:
-        """The position of the event that follows the one with this ID. None if that one is not there."""
+        """Returns the position of the event after the one with this ID, or None if that ID is not in the buffer."""
         return next((position for position, event in enumerate(self._events, self.start + 1) if event.id == event_id), None)
 
     def read(self, position: int, name: str = "") -> tuple[Sequence[Event], int]:
-        """The events with this name (empty: any) from ``position`` on, oldest first, and how many events of any name were forgotten since
-        ``position``."""
+        """Returns the events with this name (empty: any) from ``position`` on, oldest first. Also returns how many events of any name were
+        dropped from the buffer since ``position``."""
         lost = max(0, self.start - position)
         found = list(self._events)[max(0, position - self.start) :]
         return [event for event in found if name in ("", event.name)], lost

@@ -14,14 +14,14 @@ from rostra.views.access.callers import Callers, present_caller
 
 
 class EventServicer(event_pb2_grpc.EventServiceServicer):
-    """Sends the events of ``log`` that the token of the request may read. Without ``callers``, access control is off."""
+    """Sends the events of ``log`` that the token of the request may read. With ``callers=None``, access control is off."""
 
     def __init__(self, log: EventLog, callers: Callers | None = None) -> None:
         self._log = log
         self._callers = callers
 
     async def WatchEvents(self, request: event_pb2.WatchEventsRequest, context: Any) -> AsyncIterator[event_pb2.WatchEventsResponse]:
-        hid: bool | None = None  # as the last message said
+        hid: bool | None = None  # the value in the last message
         async for arrived in self._log.follow(request.name, request.after_id):
             guard = Guard(await present_caller(self._callers))
             events, hides = guard.visible_events(arrived.events), guard.may_hide(Resource.EVENT, request.name)

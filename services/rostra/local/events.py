@@ -40,8 +40,11 @@ class Gossip(Protocol):
 
 
 class Arrived(NamedTuple):
-    """``events`` in order of arrival. ``lost`` events of any name were forgotten before them, because the reader was too slow. ``resumed``:
-    these are exactly the events after the one that the reader named."""
+    """Events for one reader, in order of arrival.
+
+    ``lost`` counts the earlier events of any name that were dropped because the reader was too slow. ``resumed`` means that these are
+    exactly the events after the one that the reader named.
+    """
 
     events: Sequence[Event]
     lost: int = 0
@@ -49,7 +52,8 @@ class Arrived(NamedTuple):
 
 
 class EventLog:
-    """The events of this node, for any number of readers. ``on_notice`` is called if the leader has an order for this node."""
+    """The events of this node, for any number of readers. ``on_notice`` is called if the leader announces a maintenance request for this
+    node."""
 
     def __init__(self, state: LocalState, gossip: Gossip, on_notice: Callable[[], None] = lambda: None) -> None:
         self._on_notice = on_notice
@@ -69,7 +73,7 @@ class EventLog:
             await asyncio.sleep(RETRY_S)
 
     async def receive(self, name: str, payload: bytes, ltime: int) -> None:
-        """Keeps the event if it is one of Consul's format, is new, and is for this node. Then wakes those who wait for it."""
+        """Stores the event if it has Consul's format, is new, and is for this node. Then wakes its readers."""
         if name == NOTICE and payload == notice_for(self._state.node.name):
             self._on_notice()
         if not name.startswith(PREFIX):
@@ -89,7 +93,8 @@ class EventLog:
             await self._wake(event.name)
 
     async def _is_for_us(self, event: Event) -> bool:
-        """Compares in slices, because a stranger chose the expressions, and there may be thousands of services."""
+        """Whether the event's filters match this node. Works in time slices, because an untrusted sender chose the expressions, and there
+        may be thousands of services."""
         state, time_slice = self._state, TimeSlice()
         for is_match in matches(event, state.node.name, (*state.own_services().values(), *state.services().values())):
             if is_match:

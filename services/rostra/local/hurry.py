@@ -1,4 +1,5 @@
-"""A schedule that runs checks before their turn, but so few at once that they do not fail each other. Pure."""
+"""A check schedule that can run checks early, before their regular time. It limits the concurrent early runs, so that they do not make each
+other fail. Does no I/O."""
 
 from __future__ import annotations
 
@@ -10,13 +11,14 @@ from rostra.common.agent_api.rules import INTERVAL_MIN_S
 from rostra.local.schedule import Schedule
 
 AT_ONCE: Final = 8
-"""Most early runs in flight. A slow target or a busy runner thus slows them down."""
+"""Maximum number of early runs in flight. A slow target or a busy runner thus slows them down."""
 GAP_S: Final = 0.02
-"""Shortest time between two early runs, for targets that answer quickly but limit the rate."""
+"""Shortest time between two early runs, for targets that respond quickly but limit the rate."""
 
 
 class HurriedSchedule(Schedule):
-    """A check that waits for an early run keeps its turn, so early runs that hang delay no check beyond its interval."""
+    """A schedule with a queue of early runs. A queued check keeps its regular time, so early runs that hang delay no check beyond its
+    interval."""
 
     def __init__(self, rng: random.Random) -> None:
         super().__init__(rng)
@@ -24,7 +26,7 @@ class HurriedSchedule(Schedule):
         self._waiting: dict[str, None] = {}
         self._running: set[str] = set()
         self._early: dict[str, float] = {}
-        """The intervals of the checks whose early run is in flight. They have no turn meanwhile."""
+        """The intervals of the checks whose early run is in flight. They have no regular run meanwhile."""
         self._ran_early: set[str] = set()
         self._next_at = -math.inf
 
@@ -36,7 +38,7 @@ class HurriedSchedule(Schedule):
         return self._next_at if turn_at is None else min(turn_at, self._next_at)
 
     def hurry(self, check_id: str, now: float, *, is_urgent: bool) -> None:
-        """Asks for an early run, unless the check is running. Urgent checks come first."""
+        """Requests an early run, unless the check is running. Urgent checks come first."""
         if check_id in self._turns and check_id not in self._running:
             (self._urgent if is_urgent else self._waiting)[check_id] = None
             self._next_at = max(self._next_at, now)

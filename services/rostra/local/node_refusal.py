@@ -1,4 +1,7 @@
-"""What an agent says while the catalog keeps the name or the ID of its node for another machine (docs/design/local.md#a-refused-node)."""
+"""Logs and reports that the catalog refuses this node, because another machine has its name or ID (docs/design/local.md#a-refused-node).
+
+A refusal that persists becomes a *trouble*: a problem that ``rostra status`` shows.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,8 @@ TROUBLE_AGAIN_S: Final = 5.0
 
 
 class NodeRefusal:
-    """``lasts``: the last write was refused for this reason. ``population`` returns the number of agents; 0: unknown."""
+    """Tracks whether the catalog refuses this node. ``lasts`` is True if the last write was refused for this reason. ``population`` returns
+    the number of agents, or 0 if it is unknown."""
 
     def __init__(self, population: Callable[[], int]) -> None:
         self.lasts = False
@@ -29,7 +33,7 @@ class NodeRefusal:
         self._alive_since = math.inf
 
     def note(self, conflict: Conflict, now: float) -> float:
-        """Records a refusal, and returns the pause before the next try. One that ends by itself is no trouble."""
+        """Records a refusal, and returns the pause before the next try. A refusal that will expire on its own is not a trouble."""
         if not self.lasts:
             log.warning("the catalog refuses this node: nothing is synced for now", extra={"reason": conflict})
         self.lasts = True
@@ -42,7 +46,7 @@ class NodeRefusal:
         return AGAIN_S
 
     def end(self) -> None:
-        """Records that the catalog takes the writes of this node."""
+        """Records that the catalog accepts the writes of this node."""
         if self.lasts:
             log.info("the catalog takes this node")
             troubles.clear("name_taken")

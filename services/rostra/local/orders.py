@@ -1,7 +1,8 @@
-"""Fetches the orders for maintenance that the leader has for this node, and carries them out
+"""Enables or disables maintenance mode on this node when that was requested through another agent
 (docs/design/local.md#remote-maintenance-mode).
 
-The notice by gossip is no order: any member can send it. The order comes from the servers, which have judged the caller.
+The leader holds such a request (an *order*), and announces it by gossip. The announcement is not trusted, because any member can send it.
+So this node fetches the order from the servers, which have authorized the caller.
 """
 
 from __future__ import annotations
@@ -22,11 +23,11 @@ from rostra.local.driver import LocalDriver
 log = logging.getLogger("rostra.local")
 
 PAUSE_S: Final = 0.05
-"""After each fetch, so that a flood of notices causes no flood of calls."""
+"""The pause after each fetch, so that a flood of announcements causes no flood of calls."""
 
 
 class Orders:
-    """``tokens`` are those of the agent; None: access control is off."""
+    """Fetches and executes the orders for this node. ``tokens`` are the agent's own tokens, or None if access control is off."""
 
     def __init__(self, driver: LocalDriver, servers: MaintenanceClient, tokens: OwnTokens | None) -> None:
         self._driver = driver
@@ -35,15 +36,15 @@ class Orders:
         self._noticed = asyncio.Event()
 
     def notice(self) -> None:
-        """Gossip says that the leader has an order for this node."""
+        """Triggers a fetch, because gossip has announced that the leader has an order for this node."""
         self._noticed.set()
 
     async def run(self) -> None:
-        """Runs until it is cancelled. Nothing is tried again here: the leader repeats its notice."""
+        """Runs until it is cancelled. Nothing is tried again here: the leader repeats its announcement."""
         while True:
             await self._noticed.wait()
             self._noticed.clear()
-            if self._driver.is_refused:  # the order is for the machine that has the name
+            if self._driver.is_refused:  # another machine has this node's name, so the order is for that machine
                 continue
             with acting_for(self._credentials.for_node().secrets[0]):
                 try:

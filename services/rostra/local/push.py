@@ -1,4 +1,8 @@
-"""Syncs this node's services and checks to the catalog: each change at once, and everything at regular intervals."""
+"""Syncs this node's services and checks to the catalog: each change immediately, and everything at regular intervals.
+
+``anti_entropy`` plans the commands (*steps*); this module sends them, and retries. It reads the node's entries from a *view*, this
+process's continuously updated copy of them. A *key* names the node, one service or one check.
+"""
 
 from __future__ import annotations
 
@@ -44,33 +48,33 @@ FIRST_RETRIES_S: Final = (0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
 UNDISTURBED_S: Final = 1.0
 """For this long after a failure, changes cause no early retry: with a thousand checks, some change all the time."""
 LEADER_LOOK_S: Final = 0.25
-"""Interval at which the push looks for a new leader after a failure."""
+"""Interval at which the sync checks for a new leader after a failure."""
 SYNC_WAIT_MAX_S: Final = 3.0
-"""Longest time for which a caller waits until the catalog has its change. Agents answer within 7 s, and a client may give up earlier."""
+"""Longest time for which a caller waits until the catalog has its change. Agents respond within 7 s, and a client may give up earlier."""
 WATCH_S: Final = 600.0
 SPREAD_S: Final = 0.001
 """Seconds per node of the cluster over which all agents spread their comparisons after a restore or an outage: a thousand a second."""
 AT_ONCE: Final = 32
-"""Most commands in one write. Applying them takes about half a millisecond of the event loop of every catalog."""
+"""Maximum number of commands in one write. Applying them takes about half a millisecond of the event loop of every catalog."""
 
 UNREACHABLE: Final = (Unavailable, Busy, Timeout)
 """Errors that do not depend on the content of the commands. Any other error may be caused by a single command of a group."""
 LASTING: Final = (BadRequest, PermissionDenied)
-"""Refusals that only a person can end. The agent is ready in spite of them."""
+"""Refusals that only an operator can resolve. The agent is ready in spite of them."""
 
 _PUSHES = Counter("rostra_local_pushes_total", "Commands sent to the catalog", ["outcome"])
 _REFUSED = Gauge("rostra_local_refused_entries", "Entries of this node that the catalog refuses, for example because of their token")
 
 
 class _NodeRefused(Exception):
-    """The catalog keeps the name or the ID of this node for another machine, so no other command must follow."""
+    """The catalog reserves the name or the ID of this node for another machine, so no other command must follow."""
 
     def __init__(self, conflict: Conflict) -> None:
         self.conflict = conflict
 
 
 class _Holder(NamedTuple):
-    """The machine that has the entry of a node, and since when."""
+    """The machine that owns a node's entry in the catalog, and the log index at which the entry was created."""
 
     name: str
     id: str
@@ -80,8 +84,8 @@ class _Holder(NamedTuple):
 
 class Push:
     """Syncs ``state`` to the catalog. ``synced`` is True after the first complete sync; entries that the catalog refuses do not count.
-    ``population`` returns the number of agents; 0: unknown. ``has_left`` returns whether the node has begun to leave.
-    ``before_sync`` is awaited once, before the first sync."""
+    ``population`` returns the number of agents, or 0 if it is unknown. ``has_left`` returns whether the node has started to leave.
+    ``before_sync`` is awaited once, before the first sync, and ``before_repair`` whenever a full comparison finds differences."""
 
     def __init__(
         self,
@@ -122,13 +126,13 @@ class Push:
         self._pushed: set[str] = set()
         self._refusal = NodeRefusal(population)
         self._holder: _Holder | None = None
-        """Who had the entry of this node at the last comparison; None: nobody."""
+        """The owner of this node's entry at the last comparison; None if there was no entry."""
         self._holder_changed = asyncio.Event()
         self._last_error = (-math.inf, "")
         """The time and the text of the last failure of a write or a comparison."""
 
     def load(self) -> None:
-        """Reads which tags the catalog has got in the last run. Call it once, when ``state`` has the registrations of that run."""
+        """Reads which service tags the previous run sent to the catalog. Call it once, when ``state`` has the registrations of that run."""
         self._difference.tags.restore(self._tag_file.load())
         self._keep_tags()
 
@@ -156,17 +160,17 @@ class Push:
 
     @property
     def is_refused(self) -> bool:
-        """Whether the catalog keeps the name or the ID of this node for another machine."""
+        """Whether the catalog reserves the name or the ID of this node for another machine."""
         return self._refusal.lasts
 
     def refusals(self) -> list[RefusedEntry]:
-        """The registrations that the catalog refuses."""
+        """Returns the registrations that the catalog refuses."""
         if self._refusal.lasts:
             return [RefusedEntry(reason="another machine has the name or the ID of the node", advice="rostra status says more.")]
         return list(self._difference.refusals())
 
     def lag(self) -> Lag | None:
-        """Since when the oldest change waits for the catalog, for whatever reason; None if none does."""
+        """Returns since when the oldest change has waited for the catalog, for whatever reason, or None if none waits."""
         waiting = self._difference.unsynced_since
         if not waiting:
             return None
@@ -181,9 +185,12 @@ class Push:
         self._news.set()
 
     async def wait_until_synced(self, keys: Collection[str], *, verifies: bool = False) -> None:
-        """Returns when the catalog and this process's views of it have the current state of ``keys``, or when the catalog has refused
-        them; after ``SYNC_WAIT_MAX_S`` at the latest. If the catalog did not answer at all in that time, later calls return at once until
-        a leader is known again. ``verifies``: also restores the entries that another client has changed or removed."""
+        """Waits until the catalog and this process's views have the current state of ``keys``, or the catalog has refused them, but at most
+        ``SYNC_WAIT_MAX_S``.
+
+        If the catalog did not respond at all in that time, later calls return immediately until a leader is known again. With ``verifies``,
+        it also restores the entries that another client has changed or removed.
+        """
         if self._awaits_removal() or self._refusal.lasts or (self._is_silent and not self._reader.contact.known_leader):
             return
         loop = asyncio.get_running_loop()
@@ -210,7 +217,7 @@ class Push:
             return
         for key in keys:
             entry = view.get(key)
-            if entry is not None or not view.hides:  # hidden is not absent
+            if entry is not None or not view.hides:  # an entry that the token may not read can still exist
                 self._difference.verify(key, None if entry is None else entry.value, asyncio.get_running_loop().time())
         if self._difference.has_due:
             self._news.set()
@@ -238,8 +245,11 @@ class Push:
             group.create_task(self._watch_history(), name="local: history")
 
     async def _watch_history(self) -> None:
-        """Schedules a full comparison when the views begin a new history: the log may have been put back, and may lack what it had of
-        this node. Every token may watch a node that does not exist, and that topic never changes."""
+        """Schedules a full comparison when the views switch to another log (``history``). The log may have been rolled back, and may lack
+        entries of this node.
+
+        It detects this by watching a nonexistent node, because every token may do that, and the result never changes otherwise.
+        """
         seen, nobody = "", Topic(TopicKind.NODE, NO_NAME)
         while True:
             try:
@@ -260,8 +270,11 @@ class Push:
         self._news.set()
 
     async def _watch_node(self) -> None:
-        """Schedules a full comparison when the view of this node was loaded again: a backup was restored, or the view comes from another
-        server now. Also when the entry has passed to another machine or back, or was made anew: then the services may be wrong."""
+        """Schedules a full comparison when the catalog's entries of this node may be wrong.
+
+        That is so when the node's view was reloaded, because a backup was restored or the view comes from another server. It is also so
+        when the node's entry has passed to another machine or back, or was recreated.
+        """
         topic = Topic(TopicKind.NODE, self._state.node.name)
         seen: tuple[int, _Holder] | None = None
         while True:
@@ -327,9 +340,9 @@ class Push:
         self._callers.settle(self._callers.keys())
 
     async def _wait_for_node(self, conflict: Conflict, loop: asyncio.AbstractEventLoop) -> None:
-        """Pauses all writes, until the next try or until the entry changes. Then everything is compared, and sent at once."""
+        """Pauses all writes, until the next try or until the entry changes. Then everything is compared, and sent immediately."""
         pause_s = self._refusal.note(conflict, loop.time())
-        self.synced |= self._refusal.is_trouble  # only a person can end it
+        self.synced |= self._refusal.is_trouble  # only an operator can resolve it
         self._callers.settle(self._callers.keys())
         self._compare_at = 0.0
         with contextlib.suppress(TimeoutError):
@@ -365,11 +378,11 @@ class Push:
         self._settle(self._callers.keys())
         self._compare_at = loop.time() + full_sync_interval_s(self._population()) * self._rng.uniform(1.0, 1.5)
         if self._before_repair is not None and self._difference.due(loop.time()):
-            await self._before_repair()  # the differences may be the work of a successor
+            await self._before_repair()  # the differences may come from a machine that has replaced this one
 
     def _go_on_blind(self, refusal: PermissionDenied, loop: asyncio.AbstractEventLoop) -> None:
-        """Without the right to read what the catalog has of this node, everything is sent once for each history, and then only
-        changes."""
+        """Continues without permission to read this node's entries in the catalog. Everything is sent once, and again if the log is
+        replaced; otherwise only changes are sent."""
         if not self._is_blind:
             log.warning("the agent's token cannot read what the catalog has of this node", extra={"reason": refusal})
         if self._has_new_history or not (self._is_blind or self.synced):
@@ -513,14 +526,14 @@ class Push:
 
 
 def _taken_from(keys: deque[str]) -> Iterator[str]:
-    """Removes a key only when the next is taken, because a write may be full before the last step of a key."""
+    """Yields the keys, and removes each only when the next is requested, because a write may be full before the last step of a key."""
     while keys:
         yield keys[0]
         keys.popleft()
 
 
 def _marks(reading: Reading) -> tuple[int, _Holder] | None:
-    """Returns how often the view of this node was loaded, and who has its entry; None if the catalog has none."""
+    """Returns the snapshot number of this node's view and the owner of its entry, or None if the catalog has no entry."""
     holder = _holder(reading.views[0])
     return None if holder is None else (reading.views[0].loads, holder)
 

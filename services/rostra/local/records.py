@@ -18,20 +18,25 @@ EXTERNAL_SOURCE: Final = "external-source"
 
 
 class Origin(Struct, frozen=True):
-    """One thing of a source that has services. ``name`` is for people, and unique in the source: ``container web-1``."""
+    """An object that defines services, such as a container. ``source`` is the system that it comes from. ``name`` is shown to users, and is
+    unique in the source: ``container web-1``."""
 
     source: str
     name: str
 
 
 class Registered(Struct, frozen=True):
-    """A registration as it survives a restart. ``token`` is the secret of the token that made it; empty: a token of the agent applies."""
+    """A registration as it survives a restart. ``token`` is the secret of the token that created it; if it is empty, a token of the agent
+    applies."""
 
     entry: Service | Check
     token: str = ""
     is_inherited: bool = False
-    """A registration has replaced a file's service. A check with this mark is from a file, and counts only while no file defines the
-    service. A service with it has such a check that is a script, and counts only while a file has a check for it."""
+    """Set when a registration has replaced a service from a configuration file.
+
+    A check with this flag comes from the file, and is restored only while no file defines its service. A service with this flag has
+    inherited a script check, and is restored only while a file has a check for it.
+    """
 
     def __repr__(self) -> str:
         return f"Registered({self.entry!r})"

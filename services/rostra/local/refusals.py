@@ -1,5 +1,8 @@
-"""Entries that the catalog has refused. Each is sent again when it changes, and otherwise at its own intervals, which grow. A refused
-failure of a check takes its instances out of the catalog. ``described`` tells people what to do. Pure."""
+"""Tracks the services and checks of this node that the catalog has refused, for example for lack of permissions. Does no I/O.
+
+A refused entry is sent again when it changes, and otherwise with exponential back-off. If the catalog refuses the failure of a check, the
+check's instances are removed from the catalog. ``described`` explains a refusal to operators.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from rostra.local.spellings import catalog_key
 
 FIRST_S: Final = 1.0
 LONGEST_S: Final = 60.0
-"""A right can be granted at any time, and nobody tells the agent."""
+"""Retries never stop, because a permission can be granted at any time without the agent being notified."""
 _LACKS: Final = "lacks permission "
 _FILE: Final = "a configuration file"
 _API: Final = "the API"
@@ -34,7 +37,7 @@ class _Refusal(Struct, frozen=True):
 
 
 class Refusals:
-    """Refusals by key. ``entry`` is what this node wants the catalog to have; None: nothing."""
+    """The refusals by key. In all methods, ``entry`` is what this node wants the catalog to have, or None for a removal."""
 
     def __init__(self) -> None:
         self._by_key: dict[str, _Refusal] = {}
@@ -55,7 +58,7 @@ class Refusals:
         return self._times[0][0] if self._times else None
 
     def add(self, key: str, entry: object, now: float, jitter: float, error: str = "") -> bool:
-        """Records a refusal. Returns whether it is news, and not that of an entry sent again. ``jitter`` (1 or more) lengthens the pause,
+        """Records a refusal. Returns False if the same entry was refused before. ``jitter`` (1 or more) lengthens the pause,
         so that the agents of a cluster do not send at the same time."""
         before = self._by_key.get(key)
         is_news = before is None or before.entry is not entry
@@ -74,7 +77,7 @@ class Refusals:
         return refusal is not None and now < refusal.again_at
 
     def errors(self) -> dict[str, str]:
-        """The catalog's last response, by key."""
+        """Returns the catalog's last error, by key."""
         return {key: refusal.error for key, refusal in self._by_key.items()}
 
     def forget(self, key: str) -> None:
@@ -117,7 +120,7 @@ class HiddenFailures:
 
     @property
     def concern_node(self) -> bool:
-        """Whether one is a check of the node. Then no service may be in the catalog."""
+        """Whether one of them is a check of the node. Then no service may be in the catalog."""
         return bool(self._of_node)
 
     def may_show(self, service_id: str) -> bool:
@@ -125,7 +128,7 @@ class HiddenFailures:
         return catalog_key(node_service_key(service_id)) in self._services_there
 
     def compared(self, there: Mapping[str, object], unseen: Iterable[str]) -> None:
-        """Takes the entries of the catalog. ``unseen`` are the keys of further services that it may have."""
+        """Records the entries of the catalog. ``unseen`` are the keys of further services that it may have."""
         self._services_there = {*unseen, *(key for key, value in there.items() if isinstance(value, Service))}
         self._critical_there = {key for key, value in there.items() if _is_failure(value)}
 
@@ -149,7 +152,7 @@ class HiddenFailures:
             (self._of_services if check.service_id else self._of_node).add(key)
 
     def follow(self, key: str, here: object) -> None:
-        """Takes the entry of this node. A failure ends when its check recovers or is removed."""
+        """Forgets a refused failure when its check has recovered or was removed on this node."""
         if not _is_failure(here):
             self._forget(key)
 
@@ -163,9 +166,10 @@ def _is_failure(entry: object) -> bool:
 
 
 def described(state: LocalState, entry: Node | Service | Check, error: str) -> RefusedEntry:
-    """Why the entry is refused, and what to do. ``error`` is the catalog's response to the first token.
+    """Returns why the entry is refused, and what to do about it. ``error`` is the catalog's response to the first token.
 
-    The result names no token: it is for all who may read the entry."""
+    The result names no token, because everyone who may read the entry can see it.
+    """
     missing = error.partition(_LACKS)[2]
     reason = f"the token {_LACKS}{missing}" if missing else "the token does not exist" if UNKNOWN_TOKEN in error else error
     is_denied = bool(missing) or UNKNOWN_TOKEN in error

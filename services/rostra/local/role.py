@@ -1,4 +1,5 @@
-"""The local role: state, push, checks, user events and their services as one object."""
+"""Builds and runs the local role: this node's services and checks, their sync to the catalog, user events, and the gRPC services for
+them."""
 
 from __future__ import annotations
 
@@ -41,9 +42,13 @@ if TYPE_CHECKING:
 
 
 class LocalSettings(Struct, frozen=True):
-    """``directory`` has the stored registrations; None: nothing is stored. ``services`` and ``checks`` come from configuration files. Their
-    checks may be scripts if either permission is set. Registered script checks need ``enable_script_checks``. ``is_moving``: the node
-    moves from Consul, and its restarts must end no session. ``sources`` define further services."""
+    """The configuration of the local role.
+
+    ``directory`` has the stored registrations; with None, nothing is stored. ``services`` and ``checks`` come from configuration files, and
+    may be scripts if either script setting is on. Script checks that are registered through the API need ``enable_script_checks``.
+    ``is_moving`` means that the node is being migrated from Consul, so its restarts must invalidate no session. ``sources``, such as
+    Docker, define further services.
+    """
 
     directory: Path | None = None
     services: Sequence[Mapping[str, Any]] = ()
@@ -82,8 +87,9 @@ class LocalRole:
         before_sync: Callable[[], Awaitable[None]] | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """``tokens`` are those of the agent. ``callers`` knows what the token of a request permits. None: access control is off.
-        ``population`` returns the number of agents; 0: unknown. ``has_left`` returns whether the node has left the cluster."""
+        """``own`` are the built-in services. ``tokens`` are the agent's own tokens, and the ``Callers`` object resolves the token of a
+        request; both are None if access control is off. ``population`` returns the number of agents, or 0 if it is unknown. ``has_left``
+        returns whether the node has left the cluster."""
         self._has_left = has_left
         self._settings = settings
         state = LocalState(
@@ -127,7 +133,7 @@ class LocalRole:
 
     @property
     def ready(self) -> bool:
-        """Whether the first complete sync with the catalog has ended."""
+        """Whether the first complete sync with the catalog has finished."""
         return self._driver.synced
 
     async def start(self) -> None:
@@ -174,7 +180,7 @@ class LocalRole:
         self._driver.permissions_changed()
 
     def lag(self) -> Lag | None:
-        """Since when the oldest change of this node waits for the catalog; None if none does."""
+        """Returns since when the oldest change of this node has waited for the catalog, or None if none waits."""
         return self._driver.lag()
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:

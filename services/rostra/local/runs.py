@@ -53,8 +53,8 @@ class _ActiveCheck(Struct):
 
 
 class CheckRuns:
-    """Calls ``observed`` with the result of each run, and ``followed`` with each result of an alias. Drops the result of a check that was
-    removed or changed during the run."""
+    """Runs a set of checks. Calls ``observed`` with the result of each run, and ``followed`` with each result of an alias check. Drops the
+    result of a check that was removed or changed during the run."""
 
     def __init__(
         self,
@@ -184,8 +184,8 @@ class CheckRuns:
         entry.task = self._group.create_task(self._watch(check_id, entry), name=f"alias: {check_id}")
 
     async def _watch(self, check_id: str, entry: _ActiveCheck) -> None:
-        """Follows the target in the views. While the views are unavailable, the alias keeps its status: no response does not mean that the
-        target failed. A refusal makes it critical, because it would never learn of a failure."""
+        """Watches the target of an alias in the catalog. While the catalog is unavailable, the alias keeps its status: no response does not
+        mean that the target failed. A denied permission makes it critical, because it would never learn of a failure."""
         IS_BACKGROUND.set(True)
         target = entry.definition
         topics = (Topic(TopicKind.NODE, target.alias_node),)

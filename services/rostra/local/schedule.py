@@ -1,4 +1,4 @@
-"""Decides when each check runs. Pure: the caller passes the time as ``now`` and a random number generator.
+"""Decides when each check runs. It does no I/O: the caller passes the time as ``now`` and a random number generator.
 
 The first run is at a random time within the interval, so that checks registered together do not always run together. The next run is due
 one interval after the *end* of the last. So a check never runs twice at the same time, and a slow check delays only itself.
@@ -17,7 +17,7 @@ class Schedule:
         self._rng = rng
         self._heap: list[tuple[float, int, str]] = []
         self._turns: dict[str, tuple[int, float]] = {}
-        """Number of the current turn and the interval. Heap entries with another turn are obsolete."""
+        """For each check, the number of its current heap entry, and its interval. Heap entries with another number are obsolete."""
         self._turn = 0
 
     @property

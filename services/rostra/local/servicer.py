@@ -1,4 +1,5 @@
-"""AgentService: converts between proto and domain types."""
+"""Implements the gRPC AgentService, through which clients register this node's services and checks. It converts between proto and domain
+types."""
 
 from __future__ import annotations
 
@@ -28,8 +29,8 @@ from rostra.views.access.callers import Callers
 
 
 class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
-    """Converts and delegates; the core, the guard and the agent decide. ``with_scripts`` permits clients to register script checks. Without
-    ``tokens`` and ``callers``, access control is off."""
+    """Converts each request, authorizes it with a ``Guard``, and passes it to the driver. ``with_scripts`` permits clients to register
+    script checks. With ``tokens=None`` and ``callers=None``, access control is off."""
 
     def __init__(
         self,
@@ -162,7 +163,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
     def _turn(self, entry_id: str) -> asyncio.Lock:
         """Returns the lock that keeps one token's changes of a service or check in order while the token is confirmed.
 
-        Without it, a change that waits for a slow server would overwrite a later one. Submit the change before the next suspension.
+        Without it, a change that waits for a slow server would overwrite a later one. Submit the change before the next await.
         """
         return self._turns.setdefault((TOKEN.get(), entry_id), asyncio.Lock())
 

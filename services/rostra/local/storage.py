@@ -4,7 +4,7 @@ One LMDB file has one record for each service and check. A change therefore cost
 registrations there are. A record is a Protobuf message of the public contract, with the secret of the token that made the registration.
 Its key is a hash, because LMDB limits keys to 511 bytes and an ID may be longer. The record ``version`` has the version of the format.
 
-A new file gets its name only when it is complete. So an empty file is damage, and never the trace of a crash.
+A new file gets its name only when it is complete. So an empty file means corruption, and is never the result of a crash.
 
 Disk errors are handled as in ``rostra.consensus.storage.lmdb_store``. If the disk is full, the change is refused, and the next one is
 tried. After any other failed write or fsync, every change is refused until a restart, because the kernel may have dropped pages without a
@@ -150,7 +150,8 @@ def _key(entry: Service | Check) -> str:
 
 
 def _written(record: Registered) -> bytes:
-    """The message of the entry and that of the token, one behind the other. Each is read from the whole, and ignores the other's fields."""
+    """Returns the entry's message followed by the token's. Each can be parsed from the concatenation, because it ignores the other's
+    fields."""
     entry = record.entry
     message = service_to_proto(entry) if isinstance(entry, Service) else check_to_proto(entry)
     return message.SerializeToString() + local_pb2.StoredToken(secret=record.token, is_inherited=record.is_inherited).SerializeToString()

@@ -1,10 +1,10 @@
 """Stores the last heartbeat of each TTL check, so that it stays valid after a restart until it expires.
 
-Each check has one small file, which each heartbeat writes without fsync. The file survives the end of the process. After a power cut a
+Each check has one small file, which each heartbeat writes without fsync. The file survives a crash of the process. After a power cut, a
 check may be critical until its next heartbeat. A heartbeat also counts if its file cannot be written.
 
-A new file and its renaming cost more than all the rest of a heartbeat. So a state that fits is written over the former one, with spaces
-behind it. The end of the process cannot tear one write within one page.
+Creating and renaming a file costs more than all the rest of a heartbeat. So a state that fits is written over the former one, padded with
+spaces. A crash of the process cannot tear a single write within one page.
 """
 
 from __future__ import annotations
@@ -41,8 +41,8 @@ class TtlState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class TtlStates:
-    """The files in ``directory``. If ``directory`` is None, nothing is stored. A state that was stored with another ``boot`` has
-    expired."""
+    """The files in ``directory``. If ``directory`` is None, nothing is stored. A state that was stored with another ``boot``, the ID of the
+    machine's current boot, has expired."""
 
     def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
         self._schedule = schedule
@@ -54,7 +54,7 @@ class TtlStates:
 
     def load(self, now: float) -> list[tuple[str, HealthStatus, str, float]]:
         """Returns check ID, status, output and remaining seconds of each state that has not expired at ``now`` (wall clock). Removes
-        expired files, and with a warning unreadable ones."""
+        expired files. Also removes unreadable files, with a warning."""
         found = []
         for path in sorted(self._directory.glob(OWN_NAMES)) if self._directory is not None and self._directory.is_dir() else ():
             try:

@@ -1,4 +1,5 @@
-"""Notices when a refused write may be permitted now, because the permissions of its token have changed."""
+"""Wraps the local role's writes to the catalog, and detects when a refused write should be retried because its token's permissions have
+changed."""
 
 from __future__ import annotations
 
@@ -13,8 +14,8 @@ from rostra.views.access.callers import Callers
 from rostra.views.reader import Writer
 
 MAX_WATCHED: Final = 64
-"""Most tokens that are watched. It is far below the number of tokens that the process knows: otherwise each refusal could make it forget
-another refused token, which looks like a change."""
+"""Maximum number of tokens that are watched. It is far below the size of the process's token cache. Otherwise each refusal could evict
+another refused token, which would look like a change of permissions."""
 
 
 class WatchedWriter:

@@ -1,10 +1,11 @@
-"""Orders the writes of a node so that the catalog never shows a failing instance as healthy in between. Pure.
+"""Orders a node's writes to the catalog so that a failing instance never appears healthy between two writes. Does no I/O.
 
-- A service follows the new failures of its node.
-- The removal, recovery or move of a check follows the changes of its former service, and the new failures of that service and the node.
-  For a check of the node, this applies to all services that were due when it changed. Later ones could delay it indefinitely.
+- A service is written after the new check failures of its node.
+- A check is removed, recovers or moves only after the changes of its former service, and after the new failures of that service and of the
+  node. A check of the node waits in this way for all services that were due when it changed. Later ones could delay it indefinitely.
 
-Keys are in lower case. The *owner* of a check is the key of its service, or ``NODE_ENTRY_KEY``. A service is its own owner.
+A *key* names the node, a service or a check, in lower case. A key is *due* if it has a change that must be sent. The *owner* of a check is
+the key of its service, or ``NODE_ENTRY_KEY``. A service is its own owner.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ def owner_of(check: Check) -> str:
 
 
 class WriteOrder:
-    """Tracks the due changes that others must follow."""
+    """Tracks the due changes that must be written before others."""
 
     def __init__(self) -> None:
         self._checks_there: dict[str, Check] = {}
@@ -37,7 +38,7 @@ class WriteOrder:
         """The time of the last change of each due key."""
 
     def compared(self, there: Mapping[str, object], unknown: Mapping[str, None]) -> None:
-        """Takes the entries of the catalog, and the keys whose entries may differ from them."""
+        """Records the entries of the catalog, and the keys whose entries may differ from them."""
         self._checks_there = {key: check for key, check in self._checks_there.items() if key in unknown}
         for key, value in there.items():
             self.maybe_written(key, value)
@@ -54,7 +55,8 @@ class WriteOrder:
             self._checks_there[key] = value
 
     def follow(self, key: str, here: object, there: object, now: float, *, is_due: bool) -> None:
-        """Takes the entries of this node and the catalog. ``there`` is None if it is missing or unknown."""
+        """Records the state of one key. ``here`` is the entry on this node. ``there`` is the catalog's, or None if that is missing or
+        unknown."""
         if is_due:
             self._changed_at[key] = now
         else:

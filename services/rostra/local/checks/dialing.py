@@ -1,4 +1,4 @@
-"""Opens the connections of checks. A name look-up that hangs delays no other check. Errors have Consul's texts."""
+"""Opens the connections of checks. A name lookup that hangs delays no other check. Errors have Consul's texts."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class DialError(Exception):
 
 
 class NotPermitted(Exception):
-    """The dialer may not call the address. This is no ``DialError``, because it says nothing about the health of the service."""
+    """The dialer may not connect to the address. This is not a ``DialError``, because it says nothing about the health of the service."""
 
 
 class Tls(Struct, frozen=True):
@@ -42,20 +42,20 @@ class Tls(Struct, frozen=True):
     server_name: str = ""
     protocols: tuple[str, ...] = ()
     ca_file: str = ""
-    """Authorities besides those of the system. An unreadable file is ignored."""
+    """CA certificates to trust besides those of the system. An unreadable file is ignored."""
     context: ssl.SSLContext | None = None
     """Replaces the context that the dialer would create."""
 
 
 class Dialer(Struct):
-    """Opens connections. All checks of a node share it, with its current look-ups and its TLS contexts, which are expensive to create."""
+    """Opens connections. All checks of a node share it, with its current lookups and its TLS contexts, which are expensive to create."""
 
     own: OwnTls | None = None
-    """The agent's certificate and authorities, if checks use them."""
+    """The agent's certificate and CAs, if checks use them."""
     is_strict: bool = False
     """Refuses old ciphers, versions and keys, as rostra's own connections do. For connections that carry data of the cluster."""
     permits: Callable[[str], bool] | None = None
-    """Judges the IP address of each connection, for checks of external nodes. None: all are permitted."""
+    """Returns whether an IP address may be connected to, for checks of external nodes. With None, all are permitted."""
     is_for_other_host: bool = False
     """Refuses loopback addresses, because the check's author means those of another host."""
     _names: NameLookup = field(default_factory=NameLookup)
@@ -109,7 +109,7 @@ class Dialer(Struct):
         return reader, writer
 
     async def _loaded_context(self, tls: Tls, *, checks_name: bool) -> ssl.SSLContext:
-        """As ``context``, but reads the files of the authorities in a thread."""
+        """Like ``context``, but reads the CA files in a thread."""
         if self.own is None and tls.context is None and _context_key(tls, checks_name) not in self._contexts:
             async with self._loading:
                 if _context_key(tls, checks_name) not in self._contexts:

@@ -53,7 +53,7 @@ class DockerEngine:
         return (await self._exchange(method, path, body, tail, limit)).status
 
     async def get(self, path: str, tail: Tail, *, limit: int | None = None) -> Response:
-        """As ``stream``. The result also says whether the body is complete."""
+        """Like ``stream``, for a GET. The result also says whether the body is complete."""
         return await self._exchange("GET", path, None, tail, limit)
 
     async def _exchange(self, method: str, path: str, body: object, tail: Tail, limit: int | None) -> Response:
@@ -84,7 +84,7 @@ class DockerEngine:
 
 
 class Lines(Tail):
-    """Calls ``take`` with each line of a body as it arrives. Of a longer line, it gets the first ``limit`` bytes."""
+    """Calls ``take`` with each line of a body as it arrives. Lines are truncated to ``limit`` bytes."""
 
     def __init__(self, take: Callable[[bytes], None], limit: int) -> None:
         super().__init__(limit)

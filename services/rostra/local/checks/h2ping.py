@@ -1,4 +1,4 @@
-"""HTTP/2 ping check: passing if the server answers a PING frame (RFC 9113, sections 3.4, 4.1 and 6.7)."""
+"""HTTP/2 ping check: passing if the server responds to a PING frame (RFC 9113, sections 3.4, 4.1 and 6.7)."""
 
 from __future__ import annotations
 

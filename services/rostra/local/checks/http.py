@@ -1,7 +1,7 @@
 """HTTP check: 2xx is passing, 429 a warning, anything else critical. Redirects are followed unless ``disable_redirects`` is set.
 
 Only the head of the response decides the status. If the body is incomplete or hangs, the output has the part that arrived, as in Consul.
-The output is for everybody who may read the service, so it has no credentials of the URL. Bodies are read even if nobody sees them,
+Everybody who may read the service can see the output, so it omits any credentials in the URL. Bodies are read even if nobody sees them,
 because a server logs errors if its client hangs up early.
 """
 
@@ -27,7 +27,7 @@ DEFAULT_HEADERS: Final = {"User-Agent": "Consul Health Check", "Accept": "text/p
 PORTS: Final = {"http": 80, "https": 443}
 FOR_ONE_HOST: Final = frozenset({"host", "authorization", "cookie", "www-authenticate"})
 NOT_WITH_GZIP: Final = frozenset({"accept-encoding", "range"})
-"""A request with one of these headers does not ask for gzip, as in Consul."""
+"""A request with one of these headers does not request gzip, as in Consul."""
 TOO_MANY_REQUESTS: Final = 429
 BRACKETED_IPV4: Final = re.compile(r"^(\w+://(?:[^/?#]*@)?)\[(\d+(?:\.\d+){3})\](?=[:/?#]|$)")
 """Fabio writes the URL of its own check in this way. Consul accepts it, and ``urlsplit`` does not."""
@@ -37,7 +37,7 @@ class HttpCheck:
     """Sends one request on a new connection, and another one for each redirect."""
 
     def __init__(self, definition: CheckDefinition, dialer: Dialer, output_max_size: int, *, follows_own: bool = False) -> None:
-        """``follows_own``: in spite of ``disable_redirects``, follow those that keep the scheme, the host and the port."""
+        """With ``follows_own``, redirects to the same scheme, host and port are followed despite ``disable_redirects``."""
         self._url = BRACKETED_IPV4.sub(r"\1\2", definition.http)
         self._shown_url = shown_url(self._url)
         self._method = definition.method.upper() or "GET"
@@ -76,7 +76,7 @@ class HttpCheck:
 
     @property
     def _failed_url(self) -> str:
-        """The URL for an error. That of a redirect is a part of a response, which a restricted check must not quote."""
+        """The URL to show in an error. A redirect's URL is part of a response, which a check with an untrusted author must not quote."""
         if self._dialer.is_restricted or self._asked_url == self._url:
             return self._shown_url
         return shown_url(self._asked_url).partition(";")[0][:MAX_SHOWN_URL]  # a session ID may follow a semicolon

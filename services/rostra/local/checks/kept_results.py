@@ -1,7 +1,7 @@
-"""Keeps the status of the checks that the agent runs over a restart, so that their instances stay in DNS and their sessions stay valid.
+"""Stores the statuses of the checks that the agent runs, so that after a restart their instances stay in DNS and their sessions stay valid.
 
-The statuses are stored when the process stops, so a run costs no write. Only a status that this process has observed is stored: one that
-it has restored keeps its first expiry, however often the agent restarts. After a reboot none counts, because the services have stopped too.
+The statuses are stored when the process stops, so a run costs no write. Only a status that this process has observed is stored: a restored
+one keeps its first expiry, however often the agent restarts. After a reboot all are invalid, because the services have stopped too.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ GRACE_S: Final = 60.0
 
 
 class KeptResults:
-    """The files in ``directory``. If it is None, nothing is stored. ``now`` is wall-clock time."""
+    """The stored statuses, one file for each check in ``directory``. With None, nothing is stored. ``boot`` identifies the machine's
+    current boot, and ``now`` is wall-clock time."""
 
     def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
         self._files = TtlStates(directory, boot, schedule)
@@ -29,7 +30,7 @@ class KeptResults:
         """IDs of the checks that have had a result in this process."""
 
     def load(self, now: float) -> list[tuple[str, HealthStatus, str, float]]:
-        """As ``TtlStates.load``."""
+        """Returns check ID, status, output and remaining seconds of each stored status that has not expired."""
         found = self._files.load(now)
         self._restored = {check_id for check_id, *_ in found}
         return found

@@ -1,6 +1,6 @@
 """Script check: exit code 0 is passing, 1 a warning, anything else critical.
 
-Only the exit code counts. ``command`` kills the processes that the script leaves.
+Only the exit code counts. ``command`` kills the processes that the script leaves behind.
 """
 
 from __future__ import annotations

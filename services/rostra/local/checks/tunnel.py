@@ -1,7 +1,8 @@
 """Lets a gRPC channel use an existing connection as if it were a local socket.
 
 grpc's own TLS always verifies dates and names, and does not know the system's certificate authorities. Its resolver also differs from
-the system's. Therefore the check opens the connection as all other checks do, and relays its bytes through a socket that accepts only one.
+the system's. Therefore the check opens the connection as all other checks do, and relays its bytes through a local socket that accepts a
+single connection.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 """UDP check: critical if the host reports the port as unreachable. Any response is passing, and so is no response, because many services do
-not answer an unknown datagram."""
+not respond to an unknown datagram."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rostra.local.checks.dialing import Dialer, DialError, reason, split_address
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 
 PROBE: Final = b"rostra health check"
-"""Content of the datagram. No probe exists that every UDP service answers, so the text at least names the sender."""
+"""Content of the datagram. There is no probe to which every UDP service responds, so the text at least names the sender."""
 
 
 class UdpCheck:

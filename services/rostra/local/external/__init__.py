@@ -1,4 +1,5 @@
-"""Runs the checks of nodes without an agent (docs/design/local.md#external-nodes). Only a runner imports this package.
+"""Runs the checks of nodes without an agent (docs/design/local.md#external-nodes). Only a *runner*, an agent that is configured to run
+them, imports this package.
 
 ``driver``    asyncio shell: registers the runner, watches its nodes, and passes their checks to the core and to ``CheckRuns``
 ``share``     which nodes belong to this runner

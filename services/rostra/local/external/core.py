@@ -1,6 +1,7 @@
-"""The checks of a runner's nodes: what the catalog has, the last results, and what is due to be written. Sans-I/O.
+"""Tracks the health checks of external nodes: what the catalog has, the last results, and what must be written. Does no I/O.
 
-The catalog is the only lasting state. A result is written at most once, so two runners that disagree write no faster than they check.
+An *external node* has no agent. Its checks are defined in the catalog, and are run by a *runner*, an agent that is configured for that. The
+catalog is the only persistent state. A result is written at most once, so two runners that disagree write no faster than they check.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ MAX_CHECKS: Final = 2000
 
 
 class Result(Struct, frozen=True):
-    """What a run or a refusal has found."""
+    """The result of a run, or the reason why the check was not run."""
 
     status: HealthStatus
     output: str
@@ -39,8 +40,9 @@ class Tracked(Struct, eq=False):
     result: Result | None = None
     """The last result, until it is written."""
     is_first: bool = True
-    """No result was noted yet. The first output is written at once."""
+    """Whether there has been no result yet. The first output is written immediately."""
     is_refused: bool = False
+    """Whether this runner declined to run the check."""
     is_writing: bool = False
     sent_status: HealthStatus | None = None
     """The new status that this runner has sent, until the catalog shows a change of status."""
@@ -53,9 +55,10 @@ class Tracked(Struct, eq=False):
     write_error: str = ""
     """Why the catalog has refused the last write."""
     critical_since: float | None = None
-    """Since when the catalog has had the check as critical, on the runner's clock. None: it is not critical, or no server was asked."""
+    """Since when the catalog has had the check as critical, on the runner's clock. None: it is not critical, or the time has not been
+    fetched from a server yet."""
     kept_until: float = -math.inf
-    """No removal is tried before this time."""
+    """No removal of the service is tried before this time."""
 
     @property
     def wanted(self) -> Check:
@@ -87,7 +90,7 @@ class ExternalState:
     def __init__(self, update_interval_s: float, output_max_size: int, *, max_checks: int = MAX_CHECKS) -> None:
         self.checks: dict[str, Tracked] = {}
         self.left_out: dict[str, None] = {}
-        """The checks beyond the limit, in the order in which they get a free place."""
+        """The checks beyond the limit, in the order in which they get a free slot."""
         self.overwritten: set[str] = set()
         """The checks whose status another writer has changed. The caller takes them out, and runs them early."""
         self.discard_output = False
@@ -122,13 +125,13 @@ class ExternalState:
                 self.left_out[key] = None
         runs += self._fill_places()
         for key in found.keys() & self.left_out.keys():
-            # The restart of one runner can overfill another. That must not take sound instances out of DNS.
+            # The restart of one runner can overfill another. That must not take healthy instances out of DNS.
             status = HealthStatus.CRITICAL if found[key].status is HealthStatus.CRITICAL else HealthStatus.WARNING
             self.refuse(key, f"its runner already has {self._max_checks:,} checks", now, status)
         return runs
 
     def observe(self, key: str, status: HealthStatus, output: str, now: float) -> None:
-        """Notes the result of a run. The status changes when a threshold is reached."""
+        """Records the result of a run. The status changes when a threshold is reached."""
         tracked = self.checks[key]
         tracked.is_refused = False
         tracked.counts, new_status = after_run(replace(tracked.counts, check=tracked.wanted), status)
@@ -138,7 +141,7 @@ class ExternalState:
             self._note(tracked, Result(new_status, kept), now)
 
     def refuse(self, key: str, reason: str, now: float, status: HealthStatus = HealthStatus.CRITICAL) -> None:
-        """Notes that a check was not run. Its output says why. This counts as no failure, so it removes no service."""
+        """Records that a check was not run; its output says why. This does not count as a failure, so it removes no service."""
         tracked = self.checks[key]
         tracked.is_refused = True
         tracked.counts = CheckState(tracked.stored, tracked.stored)
@@ -149,7 +152,10 @@ class ExternalState:
         return sorted((each for each in self.checks.values() if each.is_due(now)), key=lambda each: not each.has_new_status)
 
     def _notice_other_writer(self, key: str, check: Check, now: float) -> None:
-        """Asks for an early run after a registration. After a result it asks once in an interval, because two runners may disagree."""
+        """Requests an early run if another writer has changed the check's status.
+
+        A new registration always causes one. Another runner's result causes at most one in each interval, because two runners may disagree.
+        """
         tracked = self.checks[key]
         if check.status is tracked.stored.status:
             return

@@ -1,4 +1,8 @@
-"""The asyncio shell of a runner. It watches the list of nodes, the runners' service, and each node of its share."""
+"""Runs the health checks of external nodes: nodes in the catalog that have no agent.
+
+A *runner* is an agent that is configured for this. Runners register a service to find each other, and divide the external nodes among them;
+the nodes of one runner are its *share*. This module watches the list of nodes, the runners' service, and each node in its share.
+"""
 
 from __future__ import annotations
 
@@ -40,10 +44,10 @@ from rostra.views.view import View
 log = logging.getLogger("rostra.local")
 
 WATCH_S: Final = 60.0
-"""After this time a watch begins again, with the agent's present token."""
+"""A watch is restarted after this time, with the agent's current token."""
 TICK_S: Final = 1.0
 MAX_NODES: Final = 10_000
-"""Most nodes of a runner. Each is a topic on the stream that DNS and the gateway also need."""
+"""Maximum number of nodes for one runner. Each is a subscription on the stream to the server, which DNS and the gateway also need."""
 
 _NODES = Gauge("rostra_local_external_nodes", "External nodes that belong to this runner")
 _CHECKS = Gauge("rostra_local_external_checks", "Checks of this runner's external nodes: run, refused or left_out", ["state"])
@@ -61,7 +65,7 @@ class RunnerSettings(Struct, frozen=True):
 
 
 class ExternalDriver:
-    """Implements ``Source``: the only instance that it delivers is the runner's own service."""
+    """The main loop of a runner. It implements ``Source`` only to register the runner's own service."""
 
     name = "external-checks"
 
@@ -88,11 +92,11 @@ class ExternalDriver:
         self._is_share_applied = asyncio.Event()
         self._watches: dict[str, asyncio.Task[None]] = {}
         self._of_program: dict[str, tuple[int, bool]] = {}
-        """By node: its modify index, and whether a program's session owned it then."""
+        """By node: its modify index, and whether an application's session owned it then."""
         self._nodes_left_out: OrderedDict[str, None] = OrderedDict()
         self._changed_nodes = ChangedNodes()
         self._hosts: dict[str, dict[str, str]] = {}
-        """By virtual node and lowercase service ID: the host of an instance."""
+        """By virtual node (see ``is_virtual``) and lowercase service ID: the host of an instance."""
         self._is_token_unknown = False
         self._are_runners_hidden = False
 
@@ -118,7 +122,7 @@ class ExternalDriver:
             self._drop_all()
 
     async def _watch(self, topics: Sequence[Topic], take: Callable[[Reading], Awaitable[None]]) -> None:
-        """Calls ``take`` at first and after each change. While no server answers, everything stays as it is."""
+        """Calls ``take`` once initially and after each change of the topics. While no server responds, everything stays as it is."""
         seen: object = None
         while True:
             try:
@@ -142,7 +146,8 @@ class ExternalDriver:
         changed = self._changed_nodes.take(nodes)
         if changed is None or (share.groups, share.gossip_index) != (before.groups, before.gossip_index):
             changed = {*self._watches, *self._nodes_left_out, *(entry.key for entry in nodes.entries())}
-        # A runner that gossip has failed was probably cut off from its nodes too. Its results from that time say nothing about them.
+        # A runner that gossip has declared failed was probably partitioned from its nodes too. Its results from that time say nothing about
+        # them.
         was_failed = share.gossip_index != before.gossip_index
         async for node in in_slices(sorted(changed)):
             entry = nodes.get(node)
@@ -161,7 +166,7 @@ class ExternalDriver:
         self._is_share_applied.set()
 
     async def _confirm_share(self) -> None:
-        """Returns when the checks are those of a list of runners that the leader has just confirmed."""
+        """Waits until the current share matches a list of runners that the leader has just confirmed."""
         while True:
             with acting_for(self._settings.token()):
                 share = self._share_by((await self._reader.read((RUNNERS,), Consistency.DEFAULT)).views[0])
@@ -187,7 +192,8 @@ class ExternalDriver:
         self._set_checks(name, checks if node is not None and is_wanted and not await self._is_of_program(name, node) else ())
 
     async def _is_of_program(self, name: str, node: Node) -> bool:
-        """Asks a server, because the token need not read sessions. The node of a program always has an ID."""
+        """Whether the node belongs to an application's session. Queries a server, because the runner's token may not be able to read
+        sessions. Such a node always has an ID."""
         if not node.id or is_virtual(node):
             return False
         if name not in self._of_program or self._of_program[name][0] != node.modify_index:
@@ -205,7 +211,8 @@ class ExternalDriver:
             self._runs.wake()
 
     def _is_for_other_host(self, check: Check) -> bool:
-        """An application means its own loopback. The operator who registers an external node can only mean the runner's."""
+        """Whether the check's loopback addresses refer to another host. An application that registers itself means its own loopback. An
+        operator who registers an external node can only mean the runner's."""
         host = self._hosts.get(node_key(check.node), {}).get(check.service_id.lower())
         return host is not None and not is_this_host(host)
 
@@ -226,7 +233,7 @@ class ExternalDriver:
             self._reporter.wake()
 
     def _own_service(self) -> Group:
-        """A runner whose token is gone fails its own check, so that the others take its nodes."""
+        """Returns the runner's own service. Its check fails if the runner's token is gone, so that other runners take over its nodes."""
         status, output = HealthStatus.PASSING, "This agent runs checks of external nodes."
         if self._is_token_unknown:
             status, output = HealthStatus.CRITICAL, "external_checks.token does not exist."
@@ -259,7 +266,8 @@ def _now() -> float:
 
 
 def _version(reading: Reading) -> object:
-    """New permissions and a restore bring a new snapshot, whose index may be the same."""
+    """Returns a value that changes with the views. It includes the snapshot number, because new permissions or a restore bring a new
+    snapshot whose index may be the same."""
     return [(view.loads, view.index, view.hides) for view in reading.views]
 
 

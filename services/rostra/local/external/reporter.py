@@ -1,6 +1,7 @@
-"""Writes the results of a runner to the catalog, and removes services that stay critical.
+"""Writes the check results of external nodes (nodes without an agent) to the catalog, and removes services that stay critical.
 
-Each write is a transaction with ``cas`` on the check. So it never brings back a deleted check, or undoes a change that it has not seen.
+The checks are run by this agent, their *runner*. Each write is a transaction with ``cas`` on the check. So it never brings back a deleted
+check, or undoes a change that it has not seen.
 """
 
 from __future__ import annotations
@@ -31,13 +32,14 @@ TICK_S: Final = 0.5
 REFUSED_S: Final = 5.0
 """Pause before a write that the catalog has refused is tried again."""
 AT_ONCE: Final = 64
-"""Most writes in flight."""
+"""Maximum number of writes in flight."""
 
 _WRITES = Counter("rostra_local_external_writes_total", "Writes for external nodes: written, outdated, refused or failed", ["result"])
 
 
 class Reporter:
-    """``confirm_share`` drops the checks that are no longer this runner's, by a fresh read. It raises ``RostraError`` without a leader."""
+    """Writes the results that are due. ``confirm_share`` makes a fresh read, and drops the checks that no longer belong to this runner. It
+    raises ``RostraError`` without a leader."""
 
     def __init__(
         self,
@@ -55,7 +57,7 @@ class Reporter:
         self._news = asyncio.Event()
 
     def wake(self) -> None:
-        """Call it when a write has become due."""
+        """Wakes the writer. Call it when a write has become due."""
         self._news.set()
 
     async def write_results(self) -> None:
@@ -79,7 +81,7 @@ class Reporter:
                     group.create_task(self._write_result(tracked), name="external: write")
 
     async def remove_services(self) -> None:
-        """Obeys ``DeregisterCriticalServiceAfter``. Runs until it is cancelled."""
+        """Enforces ``DeregisterCriticalServiceAfter``. Runs until it is cancelled."""
         clock = asyncio.get_running_loop().time
         while True:
             await asyncio.sleep(TICK_S)
@@ -109,7 +111,8 @@ class Reporter:
         clock, check = asyncio.get_running_loop().time, tracked.stored
         with acting_for(self._token()):
             response = await self._servers.list_instances(ListInstancesRequest(node=check.node, id=check.service_id))
-        if response.gateways in (GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN):  # a restarted application could not register
+        # without a gateway, a restarted application could not register again
+        if response.gateways in (GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN):
             tracked.kept_until = clock() + REPORT_S
             return
         await self._confirm_share()
@@ -142,6 +145,7 @@ class Reporter:
 
 
 def _status_age_s(response: ListInstancesResponse, check: Check) -> float:
-    """Returns how long the check has had its status; 0: unknown. Views lack that time, and this machine's clock may be wrong."""
+    """Returns how long the check has had its status, or 0 if that is unknown. It uses the server's times, because this process's copy of
+    the check lacks that time, and this machine's clock may be wrong."""
     since_ms = next((each.since_ms for row in response.rows for each in row.checks if each.id == check.check_id), 0)
     return max(0.0, (response.summary.now_ms - since_ms) / 1000) if since_ms else 0.0

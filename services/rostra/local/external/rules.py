@@ -1,4 +1,7 @@
-"""What a runner may do for a definition in the catalog. Anyone who may write an external node can have written it. Pure."""
+"""Decides which checks of external nodes (nodes without an agent) this agent runs, and which addresses they may connect to.
+
+The definitions come from the catalog and are not trusted: anyone who may write an external node can have written them.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ class AllowList:
         except ValueError:
             return False
         if isinstance(address, IPv6Address):
-            if address.scope_id and not address.is_link_local:  # a resolver might take the whole text for a name
+            if address.scope_id and not address.is_link_local:  # a resolver might treat the whole text as a name
                 return False
             address = address.ipv4_mapped or address
         shortest = next((each.prefixlen for each in GUARDED if address in each), 0)
@@ -33,5 +36,6 @@ class AllowList:
 
 
 def asks_for_runner(definition: CheckDefinition) -> bool:
-    """False without a kind, and for a TTL: the program that registered such a check writes its status and output."""
+    """Whether an agent must run the check. False without a kind, and for a TTL: the application that registered such a check writes its
+    status and output."""
     return any(kind.type != "ttl" for kind in kinds_of(definition))

@@ -1,4 +1,8 @@
-"""The external nodes that belong to this runner. Pure."""
+"""Decides which external nodes (nodes without an agent) this agent checks. Does no I/O.
+
+The agents that run such checks are *runners*. The healthy runners of a group divide the nodes among them; the nodes of one runner are its
+*share*.
+"""
 
 from __future__ import annotations
 
@@ -10,15 +14,15 @@ from rostra.views.view import View
 
 
 class Share:
-    """The share of the runner ``name``, by one list of runners. A runner that is not in the list counts itself as passing: to check a
-    node twice is better than not to check it."""
+    """The share of the runner ``name``, computed from one list of runners. A runner that is not in the list counts itself as passing:
+    checking a node twice is better than not checking it."""
 
     def __init__(self, name: str, group: str, runners: Sequence[ServiceInstance]) -> None:
         self._name = name.lower()
         own = next((each for each in runners if is_runner(each) and each.node.name.lower() == self._name), None)
         self.is_listed = own is not None
         self.gossip_index = next((each.modify_index for each in own.checks if each.check_id == SERF_HEALTH), 0) if own else 0
-        """Changes if gossip has failed this runner, even if it has recovered since."""
+        """Changes if gossip has declared this runner failed, even if it has recovered since."""
         self.has_failed_check = own is not None and any(
             each.check_id == RUNNER_CHECK and each.status is HealthStatus.CRITICAL for each in own.checks
         )

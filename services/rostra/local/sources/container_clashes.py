@@ -1,6 +1,10 @@
-"""Reports what is wrong only between containers: a guessed name in two projects, and one of Traefik's items with two definitions or none.
+"""Detects conflicts between this machine's containers and the other containers in the cluster, and reports them in ``rostra status``.
 
-The other container may be on any machine. The list of services has all tags of each service, so this one topic is enough.
+There are two kinds. A service name that rostra guessed, for lack of ``SERVICE_NAME``, is used in two Compose projects. Or a Traefik *item*
+(a router, service or middleware) has two different definitions, or is referenced but has none.
+
+The other container may be on any machine. The catalog's list of services has all tags of each service, so watching that list is enough. A
+``Group`` holds the instances of one container.
 """
 
 from __future__ import annotations
@@ -31,7 +35,7 @@ from rostra.views.streams.activity import IS_BACKGROUND
 log = logging.getLogger("rostra.local")
 
 PAUSE_S: Final = 1.0
-"""Between two comparisons. In a large cluster, the list changes all the time."""
+"""The pause between two comparisons. In a large cluster, the list changes all the time."""
 REFRESH_S: Final = 2.0
 """Longest time that a container with Traefik's labels waits for the catalog."""
 
@@ -77,7 +81,7 @@ class Clashes:
             await asyncio.sleep(PAUSE_S)
 
     async def refresh(self) -> None:
-        """Updates ``defined``, if the catalog answers soon. Calls within ``RETRY_S`` share one try."""
+        """Updates ``defined``, if the catalog responds soon. Calls within ``RETRY_S`` share one try."""
         loop = asyncio.get_running_loop()
         async with self._refreshing:
             if loop.time() >= self._fresh_until:
@@ -106,7 +110,7 @@ class Clashes:
 
 
 async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -> dict[str, list[str]]:
-    """Returns sentences, by the kind of trouble."""
+    """Returns a message for each conflict, grouped by the kind of problem."""
     time_slice = TimeSlice()
     listed = {each.name.lower(): each.tags for each in services}
     guessed = set()
@@ -148,7 +152,10 @@ async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -
 
 
 def _is_used_by_stranger(service: Service, summary: ServiceSummary) -> bool:
-    """Both have Traefik's service with the name of ``service``. Under one name in the catalog, only a router tells a stranger."""
+    """Whether an unrelated container uses the Traefik service named after ``service``, which ``summary`` also defines.
+
+    If both have the same name in the catalog, only a router that ``service`` lacks reveals an unrelated container.
+    """
     if summary.name.lower() != service.name.lower():
         return True
     name = normal_name(service.name)
@@ -175,7 +182,7 @@ def _definitions(tags: Sequence[str]) -> Iterable[tuple[str, str]]:
 
 
 def _items(summary: ServiceSummary) -> Iterable[str]:
-    """Yields the items that a service defines, or that Traefik may make up for it."""
+    """Yields the items that a service defines, or that Traefik may generate for it."""
     for protocol in ("http", "tcp", "udp"):
         yield f"{protocol}.services.{normal_name(summary.name)}"
     yield from defined_in(summary.tags)

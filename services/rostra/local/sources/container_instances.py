@@ -1,4 +1,8 @@
-"""Maps an inspected container to its instances (docs/reference/labels.md). Pure."""
+"""Maps an inspected Docker container to the service instances that rostra registers for it (docs/reference/labels.md). Does no I/O.
+
+The input is the container's ports, Registrator's ``SERVICE_…`` settings and Traefik's labels. An *inner* port is the one inside the
+container. It is *open* if clients on other machines can reach it.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from rostra.local.sources.container_routes import Names, Routes, normal_name
 from rostra.local.sources.feed import Group, stated_check
 
 GUESSED: Final = "name-guessed-in="
-"""Begins a tag of each instance without ``SERVICE_NAME``. The Compose project follows."""
+"""Prefix of the tag that marks an instance whose name was guessed, for lack of ``SERVICE_NAME``. The Compose project follows it."""
 _ALONE: Final = Surroundings()
 _SIGNALS: Final = {"HUP": 1, "INT": 2, "QUIT": 3, "KILL": 9, "USR1": 10, "USR2": 12, "TERM": 15, "WINCH": 28, "PWR": 30, "RTMIN+3": 37}
 """Numbers on Linux, where the containers run, whatever the agent's system is."""
@@ -27,7 +31,8 @@ _Instance = tuple[Service, list[Check]]
 
 
 def group_of(container: Container, rules: Rules, signals: Collection[str] = (), around: Surroundings = _ALONE) -> Group:
-    """Returns the instances of a container, and in what they are not as it asks. ``signals`` were sent to it since its start."""
+    """Returns the instances of a container, with a description of any settings that could not be honoured. ``signals`` are those sent to it
+    since its start."""
     name = f"container {container.name.removeprefix('/')}"
     mapping = _Mapping(container, rules, around)
     try:
@@ -103,7 +108,8 @@ class _Mapping:
         return Places(self._container, self._around, self._rules, routed, self._settings.ports)
 
     def _note_closed(self, places: Places, routed: set[Port]) -> None:
-        """A port without a place is on purpose, unless a label needs it or no other port is left."""
+        """Adds problems for ports that clients cannot reach. A closed port is assumed to be intended, unless a label needs it or no other
+        port is open."""
         settings = self._settings
         if not self._routes.serves_nothing:
             self.problems += [places.why_closed(number) for number, _ in sorted(routed - places.open.keys())]
@@ -115,6 +121,7 @@ class _Mapping:
             self.problems.append(places.why_closed())
 
     def _of_ports(self, places: Places, routed: set[Port]) -> dict[Port, _Instance]:
+        """Chooses the ports to register, and returns the instance for each."""
         counted = (self._places(()) if self._routes.is_undecided else places).counted
         if not self._wants_all_ports:
             lowest = sorted(counted, key=lambda port: (port[1] != "tcp", port))[:1]

@@ -1,6 +1,8 @@
-"""Reads Registrator's labels and environment variables (https://gliderlabs.github.io/registrator/latest/user/services/). Pure.
+"""Reads a container's ``SERVICE_…`` labels and environment variables, in Registrator's format
+(https://gliderlabs.github.io/registrator/latest/user/services/). Does no I/O.
 
-An image can set them, so they are a stranger's text. Each function raises ``BadRequest`` with the name of a wrong one.
+An image can set them, so they are untrusted. An invalid setting raises ``BadRequest`` with its name. An *inner* port is the one inside the
+container; a setting with port 0 applies to all ports.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ _SETTING: Final = re.compile(r"SERVICE_(?:([0-9]{1,5})_)?(.+)", re.DOTALL)
 _OF_REGISTRATOR: Final = re.compile(r"SERVICE_(TAGS$|CHECK_|[0-9]+_)")
 """Variables that no image sets for its own use."""
 _SECRET: Final = re.compile(r"PASS|PWD|SECRET|TOKEN|KEY|CREDENTIAL")
-"""No message advises to publish such a variable."""
+"""Variable names that suggest a secret. No message advises publishing such a variable."""
 _ROUTE: Final = re.compile(r"traefik\.\w+\.(routers|services)\.", re.IGNORECASE)
 _FALSE: Final = frozenset({"", "false", "0", "no", "off"})
 
@@ -86,7 +88,7 @@ class Settings:
         check_texts(texts)
 
     def without_effect(self, served: Collection[Port]) -> Iterator[str]:
-        """Names the settings that change nothing in the instances with these ports."""
+        """Yields a warning for each setting that has no effect in the instances with these ports."""
         for port, name in sorted(self._unread - self._values.keys()):
             if name.startswith("CHECK_"):
                 yield f"{_key(port, name)} is no known setting of a check"
@@ -104,7 +106,8 @@ class Settings:
                 yield f"{_key(port, name)} has no effect without {' or '.join(sorted(_OPTIONS[name]))}"
 
     def overlooked_heartbeats(self, served: Collection[Port]) -> Iterator[str]:
-        """Names a TTL check in a variable beside another check in a label. The variable is probably the image's, and gets no heartbeat."""
+        """Yields a warning if a variable sets a TTL check while a label sets another check. The variable probably comes from the image, and
+        the check would get no heartbeat."""
         for port, _ in served:
             ttl = self._place(port, "CHECK_TTL")
             if not self._values.get(ttl) or ttl in self._labelled:

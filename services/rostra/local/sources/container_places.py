@@ -1,4 +1,9 @@
-"""Where other machines reach the ports of a container. Pure."""
+"""Determines the address and port at which other machines can reach each port of a container. Does no I/O.
+
+An *inner* port is the one inside the container. It is *open* if it has such an endpoint: through the host's network, a published port, or a
+network that spans machines. A container may use the network of another one, its *network owner*, which then has the addresses and publishes
+the ports.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +18,7 @@ from rostra.local.sources.container_labels import Port
 from rostra.local.sources.container_responses import Binding, Container, Surroundings
 
 MAX_INSTANCES: Final = 64
-"""Of one container. A range of published ports can have thousands."""
+"""Maximum number of instances of one container. A range of published ports can have thousands."""
 SWARM_SERVICE: Final = "com.docker.swarm.service.id"
 ROUTED_DRIVERS: Final = frozenset({"overlay", "macvlan", "ipvlan"})
 """Networks of these drivers span machines."""
@@ -30,8 +35,8 @@ class Rules(Struct, frozen=True):
 
 
 class Places:
-    """``routed`` are the inner ports that Traefik's labels name, and ``named`` those of Registrator's. Raises ``BadRequest``, and
-    ``ValueError`` for a wrong port or address."""
+    """The endpoints of one container's ports. ``routed`` are the inner ports that Traefik's labels name, and ``named`` are those that
+    Registrator's name. Raises ``BadRequest``, and ``ValueError`` for an invalid port or address."""
 
     def __init__(self, container: Container, around: Surroundings, rules: Rules, routed: Collection[Port], named: Collection[int]) -> None:
         self._rules = rules
@@ -45,8 +50,9 @@ class Places:
         self.lowest = min(_ports(listed), default=(0, ""))[0]
         """The port that Traefik's Docker provider takes by default; 0: none."""
         self.open: dict[Port, tuple[str, int]] = {}
+        """The address and port of each inner port that clients can reach."""
         self.unreachable: dict[Port, str] = {}
-        """The published ports that clients cannot use, each with the reason and the way out."""
+        """The published ports that clients cannot use, each with the reason and the fix."""
         self.has_bindings = bool(bindings)
         self.is_in_network = False
         """Whether clients connect to the container's own address."""
@@ -57,7 +63,8 @@ class Places:
         if self._is_guest and not own and len(bindings) == 1 and not rules.takes_all:
             own = set(bindings)
         self.counted = own | _ports(listed)
-        """The ports that decide whether names end in a port. Names stay the same if one of these is on loopback, or a neighbour's."""
+        """The ports that decide whether service names get a port suffix. The names stay the same if one of these ports is bound to
+        loopback, or belongs to a container that shares the network."""
         self._own = own
         if self._holder.host_config.network_mode == "host":
             self.open = {port: (rules.address, port[0]) for port in own}
@@ -71,7 +78,7 @@ class Places:
             self.counted = _ports(key for key, bound in listed.items() if bound) or set(self.open)
 
     def why_closed(self, number: int = 0) -> str:
-        """Says why an inner port has no place, with the way out. 0: any port."""
+        """Returns why an inner port cannot be reached, and how to fix that. The number 0 stands for any port."""
         subject = f"port {number}" if number else "its port"
         networks = sorted(self._holder.network_settings.networks or ())
         if inner := next((port[0] for port, place in self.open.items() if place[1] == number != port[0]), 0):

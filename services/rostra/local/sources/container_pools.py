@@ -1,9 +1,10 @@
-"""Adds those of Traefik's services that depend on other containers (docs/design/local.md#traefiks-labels). Pure.
+"""Adds the Traefik services that a container shares with other containers (docs/design/local.md#traefiks-labels). Does no I/O.
 
-A container with a guessed name and no label for a service has an *implied* service, which only its project shares. It also joins:
+A container's name is *guessed* if it has no ``SERVICE_NAME``. If it also has no label for a Traefik service, it gets an *implied* service,
+which only its own Compose project shares. It also joins these further services, called *pools*:
 
-- one service for each router that it has in common with a namesake, such as a replica of ``docker run`` or of another project;
-- the service with its name in the catalog, which Traefik's own files may use, unless an unrelated container has a claim to that name.
+- one for each router that it has in common with a container of the same name, such as a replica from ``docker run`` or another project;
+- the one with its name in the catalog, which Traefik's own files may use, unless an unrelated container has a claim to that name.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from rostra.local.sources.container_routes import BY_NAME, LABEL, RENAMED, norma
 from rostra.local.sources.feed import Group
 
 SHARED: Final = "_shared"
-"""Ends the name of a common router. Under the old name, Traefik would drop it until the agents of all replicas agree."""
+"""Suffix for the name of a shared router. Under the old name, Traefik would drop the router until the agents of all replicas agree."""
 
 
 def label_name(name: str) -> str:
@@ -31,7 +32,15 @@ def label_name(name: str) -> str:
 
 
 class Census:
-    """What some instances tell Traefik. Routers and services are written like ``http.routers.web``."""
+    """An index of the Traefik settings in the tags of some instances. Routers and services are written like ``http.routers.web``.
+
+    ``get`` takes one of these subjects, where NAME is a service's name in the catalog:
+
+    - ``"projects", NAME``: the Compose projects in which the name was guessed.
+    - ``"owners", SERVICE``: the names that define this Traefik service.
+    - ``"targets", NAME`` and optionally a router: the Traefik services that the routers lead to.
+    - ``"settings", NAME`` and optionally a router: the other settings of the routers.
+    """
 
     def __init__(self) -> None:
         self._facts: dict[tuple[str, ...], set[str]] = {}
@@ -76,7 +85,8 @@ class _Pool(NamedTuple):
 
 
 class Member:
-    """One container, with its tags read once: each event of the engine delivers all containers."""
+    """The pools that one container may join. Its tags are parsed only once, because each event of the engine causes a pass over all
+    containers."""
 
     def __init__(self, config: Config, group: Group) -> None:
         self.census = Census()
@@ -89,6 +99,7 @@ class Member:
                 self.candidates += [(normal_name(service.name).lower(), pool) for pool in _candidates(service, config)]
 
     def pooled(self, group: Group, around: Sequence[Census]) -> Group:
+        """Returns the container's instances with the tags of the pools that it joins. Reuses the last result if nothing has changed."""
         pools = [pool for name, pool in self.candidates if self._joins(name, pool, around)]
         if self._last[:2] != (group, pools):
             services = [(_joined(service, pools), checks) for service, checks in group.services]
@@ -96,6 +107,8 @@ class Member:
         return self._last[2]
 
     def _joins(self, name: str, pool: _Pool, around: Sequence[Census]) -> bool:
+        """Whether the container joins this pool, given the settings of the other containers."""
+
         def agree(*subject: str) -> bool:
             return all(each.get(*subject) <= self.census.get(*subject) for each in around)
 

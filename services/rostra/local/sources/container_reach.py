@@ -1,4 +1,9 @@
-"""Finds the instances of containers at whose address nothing listens, although the engine has not said so."""
+"""Finds the service instances of containers that cannot be reached at their registered address, although the container engine has not
+reported a problem.
+
+It probes their ports while the engine does not respond. It also detects an agent that runs in a container and mistakes its own address for
+the machine's.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ from rostra.local.sources.feed import Group
 CONNECT_S: Final = 5.0
 """Linux needs 3 s to find out that a neighbour is gone."""
 AT_ONCE: Final = 64
-"""Most connections at the same time."""
+"""Maximum number of concurrent connections."""
 _POLL_S: Final = 0.25
 _RECVERR: Final = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
 """Without this socket option, Linux reports no unreachable host for UDP. Python has its names only since 3.14."""
@@ -33,8 +38,10 @@ def has_address(container: Container, address: str) -> bool:
 
 
 def without_ports_of_machine(group: Group, address: str, owner: Container, *, shares_network: bool) -> Group:
-    """Leaves out the instances that take the node's ``address`` for the machine's, although it belongs to the container ``owner``.
-    ``shares_network``: the group's container is in the network namespace of ``owner``, so its inner ports do have that address."""
+    """Omits the instances that use the node's ``address`` as if it were the machine's, although it belongs to the container ``owner``.
+
+    ``shares_network`` means that the group's container is in the network namespace of ``owner``, so its inner ports do have that address.
+    """
     bindings = owner.network_settings.ports or {}
     outer_ports = {each.host_port for inner, bound in bindings.items() for each in bound or () if each.host_port != inner.partition("/")[0]}
     kept = [

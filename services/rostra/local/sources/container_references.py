@@ -1,7 +1,7 @@
-"""Decides which of Traefik's providers a reference ``NAME@docker`` means. Pure.
+"""Decides which Traefik provider a container's reference ``NAME@docker`` should point to. Does no I/O.
 
-It is the catalog's, if a registered container defines the item. Otherwise the reference stays: Traefik may run its Docker provider too.
-An item is written like ``http.middlewares.zip``.
+A reference names an *item*, a Traefik service or middleware, written like ``http.middlewares.zip``. It becomes ``NAME@consulcatalog`` if a
+registered container defines the item. Otherwise it stays as it is, because Traefik may run its Docker provider too.
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ def references(key: str, value: str, provider: str) -> Iterator[str]:
 
 
 def needed_by(container: Container, group: Group) -> set[str]:
-    """Returns the items of other containers that the labels name with ``@docker``, and the instances with ``@consulcatalog``."""
+    """Returns the items of other containers whose references were rewritten from ``@docker`` in the labels to ``@consulcatalog`` in the
+    tags."""
     written = {item for key, value in (container.config.labels or {}).items() for item in references(key, value, "docker")}
     if not written:
         return written
@@ -42,7 +43,7 @@ def needed_by(container: Container, group: Group) -> set[str]:
 
 
 def left_to_docker(group: Group, items: Collection[str]) -> Group:
-    """Gives the references to these items their ``@docker`` back, and says so."""
+    """Returns the group with the references to these items changed back to ``@docker``, and with a problem that says so."""
 
     def as_written(tag: str) -> str:
         key, equals, value = tag.partition("=")

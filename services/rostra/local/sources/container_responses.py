@@ -1,4 +1,4 @@
-"""The parts of the Docker Engine API's responses that the source of containers reads (https://docs.docker.com/reference/api/engine/).
+"""The parts of the Docker Engine API's responses that rostra reads to register containers (https://docs.docker.com/reference/api/engine/).
 
 Docker and Podman write ``null`` for many empty lists and tables.
 """
@@ -92,10 +92,10 @@ class NetworkDetails(_EngineResponse, frozen=True):
 
 
 class Surroundings(Struct, frozen=True):
-    """What further requests have found out about a container."""
+    """Facts about a container that take further requests: its image, its network, and the container whose network it shares."""
 
     holder: Container | None = None
-    """The living container whose network it uses."""
+    """The running container whose network it uses."""
     image_ports: tuple[str, ...] = ()
     network: str = ""
     """The network that ``traefik.docker.network`` names."""

@@ -1,7 +1,11 @@
-"""Translates the labels for Traefik's Docker provider into tags for its catalog provider (docs/design/local.md#traefiks-labels). Pure.
+"""Translates a container's labels for Traefik's Docker provider into tags for its Consul catalog provider
+(docs/design/local.md#traefiks-labels). Does no I/O.
 
-Both providers fill in what the labels leave open, but one does it for a container, and the other for each instance. So the tags leave
-nothing open: each router names its service, and each instance names the services that it serves.
+Both providers fill in defaults for what the labels omit, but one does it for a container, and the other for each instance. So the tags omit
+nothing: each router names its service, and each instance names the services that it serves.
+
+An *item* is a Traefik router, service or middleware. An *inner* port is the one inside the container; rostra registers one instance for
+each such port that it serves.
 """
 
 from __future__ import annotations
@@ -19,9 +23,10 @@ from rostra.local.sources.container_responses import Config
 
 LABEL: Final = re.compile(r"traefik\.(http|tcp|udp)\.(routers|services|middlewares)\.([^.]+)\.(.+)", re.IGNORECASE)
 RENAMED: Final = "_docker"
-"""Ends the name of a router that an agent of 0.4 defines differently. Traefik drops a router that has two definitions."""
+"""Suffix for the name of a router that an agent of version 0.4 defines differently. Traefik drops a router that has two definitions."""
 BY_NAME: Final = "pool-by-name"
-"""Tag of an instance that is in Traefik's service of its chosen name, although no label says so. Traefik's own files may use it."""
+"""Marks an instance that also joins the Traefik service named after its ``SERVICE_NAME``, although no label says so. Traefik's own files
+may use that service."""
 PORT: Final = "loadbalancer.server.port"
 
 _URL: Final = "loadbalancer.server.url"
@@ -102,7 +107,7 @@ class Routes:
         self.problems: list[str] = []
         self.is_enabled = self._is_set("traefik.enable")
         self.is_undecided = "traefik.enable" not in self._options and any(map(LABEL.fullmatch, self._labels))
-        """Traefik's setting ``exposedByDefault`` decides."""
+        """The container has Traefik labels but no ``traefik.enable``, so Traefik's setting ``exposedByDefault`` decides."""
         self.is_active = self.is_enabled or self.is_undecided
         self.network = self._options.get("traefik.docker.network", "")
         self.labelled: set[Port] = set()
@@ -158,7 +163,7 @@ class Routes:
         return bool(targets) and all("@" in _local(each) for each in targets)
 
     def note_short_hosts(self) -> None:
-        """Call it unless Traefik is known to be in the container's network."""
+        """Adds a problem for each URL with an unqualified host name. Call it unless Traefik is known to be in the container's network."""
         for item in self._items:
             for field in (_URL, "forwardauth.address"):
                 if found := _SHORT_HOST.fullmatch(item.get(field)):
@@ -167,7 +172,8 @@ class Routes:
                     )
 
     def tags(self, served: Mapping[Port, str], places: Mapping[Port, tuple[str, int]]) -> dict[Port | None, list[str]]:
-        """Returns the tags of the instances, whose names are in ``served``. Under None are those that none of them can carry."""
+        """Returns the tags for the instance of each inner port. ``served`` has the names of these instances, and ``places`` the addresses
+        and ports at which clients reach them. The key None has the tags that no instance can carry."""
         if not self._items or (self._names.has_tagged_routes and not self._all("services")):
             ports = sorted(served, key=lambda port: (port[1] != "tcp", port))
             if ports and self.is_enabled and not self._names.has_tagged_routes:
@@ -193,7 +199,7 @@ class Routes:
         return {port: sorted(self._tags_of(items, served[port] if port else "")) for port, items in shares.items()}
 
     def _tags_of(self, items: Collection[_Item], name: str) -> Iterator[str]:
-        """``name`` is that of the instance; empty for the one without a port."""
+        """Yields the tags of one instance. ``name`` is its service name, or empty for the extra instance without a port."""
         names, name = self._names, normal_name(name)
         yield from self._others
         for item in items:
@@ -216,6 +222,7 @@ class Routes:
             self.problems.append(f"{difference}: set traefik.http.routers.{router}.rule")
 
     def _link(self, protocol: str, names: Names) -> None:
+        """Adds the implied service and router of one protocol, and points each router at its service."""
         routers, services = self._all("routers", protocol), self._all("services", protocol)
         own_name = normal_name(names.in_catalog)
         is_implied = not services
@@ -247,7 +254,8 @@ class Routes:
                 router.name += RENAMED if is_relinked or is_translated else ""
 
     def _publish(self, service: _Item, inner: Port, places: Mapping[Port, tuple[str, int]]) -> None:
-        """Replaces the inner ports. Replicas must have equal settings, so the instance's own port is left out where that is possible."""
+        """Replaces a service's inner ports by those that clients can reach. Replicas must have equal settings, so the instance's own port
+        is omitted where possible."""
         address, outer = places[inner]
         checked = service.port_in(_CHECK_PORT)
         if checked == inner and outer != inner[0]:
@@ -280,7 +288,8 @@ def _local(reference: str) -> str:
 
 
 def _placeholders(items: Collection[_Item]) -> Iterator[str]:
-    """Traefik would invent what an instance lacks: a service that strangers share, or a router without middlewares."""
+    """Yields dummy items for what an instance lacks. Otherwise Traefik would generate a service that unrelated containers share, or a
+    router without middlewares."""
     kinds = {(each.protocol, each.kind) for each in items}
     protocols = {protocol for protocol, kind in kinds if kind != "middlewares" or protocol == "http"} or {"http"}
     for protocol in protocols:

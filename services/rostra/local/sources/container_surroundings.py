@@ -1,4 +1,5 @@
-"""Asks the engine for what the inspection of a container only refers to."""
+"""Queries the container engine for the objects that a container's inspection only refers to: its image, its network, and the container
+whose network it shares."""
 
 from __future__ import annotations
 
@@ -20,8 +21,8 @@ MAX_HOLDERS: Final = 4
 
 
 async def surroundings_of(container: Container, engine: DockerEngine) -> Surroundings:
-    """Most containers need no request. Raises the errors of ``DockerEngine``, and ``ValueError`` or ``DecodeError`` for a wrong
-    response."""
+    """Returns these facts about a container; most containers need no request. Raises the errors of ``DockerEngine``, and ``ValueError`` or
+    ``DecodeError`` for an invalid response."""
     holder = container
     for _ in range(MAX_HOLDERS):
         if holder.holder_id:
@@ -48,7 +49,8 @@ async def surroundings_of(container: Container, engine: DockerEngine) -> Surroun
 
 
 async def _ask(engine: DockerEngine, path: str, kind: type[Response]) -> Response | None:
-    """Returns None if the thing is gone, or if a proxy before the socket permits only requests about containers."""
+    """Returns the decoded response. Returns None if the object is gone, or if a proxy in front of the socket permits only requests about
+    containers."""
     tail = Tail(MAX_BYTES)
     response = await engine.get(path, tail, limit=MAX_BYTES)
     if response.status in (403, 404):

@@ -1,7 +1,11 @@
-"""The source of containers: follows a Docker or Podman engine, and only reads from it.
+"""Discovers the containers of a Docker or Podman engine, and delivers their service instances for registration. It only reads from the
+engine.
 
-Each event and each list says which containers to inspect, and the inspection has the last word. So the next list makes up for a lost event.
-The end of a container needs no inspection: a Docker that shuts down closes its socket first, and then reports on the open streams.
+Events and periodic lists only say which containers to inspect; the inspection is authoritative. So the next list makes up for a lost event.
+The exit of a container needs no inspection: a Docker that shuts down closes its socket first, and then reports exits on the open streams.
+
+A ``Group`` holds the instances of one container. A Traefik *item* is a router, service or middleware. The engine is *silent* while it does
+not respond.
 """
 
 from __future__ import annotations
@@ -36,14 +40,14 @@ INSPECT_S: Final = 10.0
 AGAIN_S: Final = 1.0
 """A container is inspected a second time, this long after an event: Podman announces a new health before it has stored it."""
 SUBSCRIBE_S: Final = 0.25
-"""Time for the engine to begin the stream of events before the first list. Podman does not confirm it before its first event."""
+"""Time for the engine to start the stream of events before the first list. Podman does not confirm it before its first event."""
 RECONNECT_S: Final = 1.0
 PROBE_S: Final = 10.0
-"""While the engine does not answer, the ports of the instances are tried at this interval."""
+"""While the engine does not respond, the ports of the instances are tried at this interval."""
 AT_ONCE: Final = 8
-"""Most inspections at the same time. One container that hangs in the engine delays no other."""
+"""Maximum number of concurrent inspections. One container that hangs in the engine delays no other."""
 MAX_RESPONSE_BYTES: Final = 1 << 20
-"""Of an inspection or an event. A usual inspection has 5 KiB."""
+"""Maximum size of an inspection or an event. A usual inspection has 5 KiB."""
 
 _FAILURES: Final = (DialError, ExchangeError, OSError)
 _EVENTS: Final = "/events?filters=" + quote('{"type":["container","network"]}')
@@ -54,7 +58,7 @@ _LONGEST_FIELD: Final = 80
 
 
 class Containers:
-    """A ``Source``."""
+    """The ``Source`` of services for a container engine. It reconnects after each failure."""
 
     name = "docker"
 
@@ -79,11 +83,11 @@ class Containers:
 
 
 class _Known:
-    """What is known of the containers, across connections. Passes it to the receiver."""
+    """The last known state of all containers, kept across connections. It delivers their instances to the receiver."""
 
     def __init__(self, node_address: str, receiver: Receiver, clashes: Clashes | None) -> None:
         self.groups: dict[str, Group] = {}
-        """Every living container by ID, also those without instances."""
+        """The group of every running container by ID, also those without instances."""
         self.containers: dict[str, Container] = {}
         """The last successful inspection of each."""
         self.surroundings: dict[str, Surroundings] = {}
@@ -102,7 +106,7 @@ class _Known:
         """The container that has the node's address, with its ID. Then the agent runs in a container, without the host's network."""
         self._is_silent = asyncio.Event()
         self._closed: set[str] = set()
-        """IDs of the instances whose port was closed at the last try in this silence."""
+        """IDs of the instances whose port was closed at the last probe since the engine fell silent."""
 
     def keep(self, container_id: str, container: Container, around: Surroundings) -> None:
         self.containers[container_id] = container
@@ -111,7 +115,8 @@ class _Known:
             self._owner = container_id, container
 
     def put(self, container_id: str, group: Group | None) -> None:
-        """Stores the group as the last one: if two have one name for a moment, the later one counts. None: the container has ended."""
+        """Stores the group as the last one: if two have one name for a moment, the later one counts. None means that the container has
+        exited."""
         for table in (self.groups, self._needed, self._defined, self._left, self._members):
             table.pop(container_id, None)
         if group is None:
@@ -133,7 +138,7 @@ class _Known:
             self.amend()
 
     def guests_of(self, container_id: str) -> list[str]:
-        """Returns the containers that use the network of this one. Docker keeps a name if it was given one."""
+        """Returns the containers that use the network of this one. They refer to it by name or by ID, whichever Docker was given."""
         holder = self.containers.get(container_id)
         name = holder.name.removeprefix("/") if holder is not None else ""
         guests = ((key, each.holder_id) for key, each in self.containers.items() if each.holder_id)
@@ -153,7 +158,7 @@ class _Known:
         self._receiver.amend(with_closed(group, self._closed) for group in self.wanted())
 
     async def probe_in_silence(self) -> None:
-        """Runs until it is cancelled. An engine that has crashed reports the end of no container."""
+        """Probes the instances' ports while the engine is silent, because a crashed engine reports no exits. Runs until it is cancelled."""
         while True:
             await self._is_silent.wait()
             await asyncio.sleep(PROBE_S)
@@ -186,7 +191,7 @@ class _Known:
 
 
 class _Connection:
-    """Lasts as long as one stream of events."""
+    """One connection to the engine: reads its events, lists its containers and inspects them. It lasts as long as one stream of events."""
 
     def __init__(self, engine: DockerEngine, rules: Rules, known: _Known) -> None:
         self._engine = engine
@@ -200,15 +205,16 @@ class _Connection:
         self._named: dict[str, asyncio.Event] = {}
         """The containers that are being inspected. The event is set when an event of the engine names one."""
         self._unsure = set(known.groups)
-        """The next list causes their inspection: the last one has failed, or events may have been lost."""
+        """The containers to inspect at the next list, because their last inspection has failed, or events may have been lost."""
         self._awaited: set[str] | None = None
         """The containers of the first list that are not inspected yet."""
         self._signals: dict[str, set[str]] = {}
         self._died: set[str] = set()
-        """The containers that have died since their present inspection began. Its response may be older than that."""
+        """The containers that have died since their current inspection started. Its response may be older than that."""
 
     async def run(self) -> None:
-        """Raises one of ``_FAILURES`` in a group: when the stream ends, or when the engine answers again after a failed request."""
+        """Runs until the stream closes, or the engine responds again after a failed request. Then raises one of ``_FAILURES`` in an
+        exception group."""
         async with self._tasks:
             self._tasks.create_task(self._read_events(), name="containers: events")
             await asyncio.sleep(SUBSCRIBE_S)
@@ -242,7 +248,7 @@ class _Connection:
             self._tasks.create_task(self._raise_when_back(error), name="containers: waiting for the engine")
 
     async def _raise_when_back(self, error: Exception) -> None:
-        """The stream may have died without notice, so an engine that answers again gets a new connection."""
+        """Raises ``error`` once the engine responds again, to force a new connection: the stream may have died without notice."""
         while True:
             await asyncio.sleep(RECONNECT_S)
             with contextlib.suppress(*_FAILURES):
@@ -269,7 +275,7 @@ class _Connection:
             self._signals.setdefault(container_id, set()).add(attributes["signal"][:16])
             if container_id in self._known.containers:
                 group = self._group(container_id)
-                if _is_critical(group):  # another signal must not end the doubt about a container
+                if _is_critical(group):  # a harmless signal must not clear the warning of a failed inspection
                     self._note(container_id, group)
         elif event.action in ("die", "start"):
             self._signals.pop(container_id, None)
@@ -309,7 +315,7 @@ class _Connection:
                     await named.wait()
 
     async def _inspect(self, container_id: str) -> Group | None:
-        """Returns None if the container has ended."""
+        """Inspects a container and returns its instances, or None if it has exited."""
         self._unsure.discard(container_id)
         tail = Tail(MAX_RESPONSE_BYTES)
         try:

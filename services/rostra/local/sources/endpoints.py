@@ -19,7 +19,7 @@ from rostra.errors import BadRequest
 from rostra.local.sources.feed import Group, stated_check
 
 ANNOTATION: Final = "consul.hashicorp.com/service-"
-"""The beginning of all annotations that are read."""
+"""The prefix of all annotations that are read."""
 CONTROLLER: Final = "endpointslice-controller.k8s.io"
 """Writes the slices of each Service that has a selector, and copies the Service's labels to them."""
 _BOOLS: Final = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
@@ -39,7 +39,7 @@ class Name(_Object, frozen=True):
 
 
 class Port(_Object, frozen=True):
-    """Of a Service or of a slice, which share the name. In a slice, ``port`` is that of the pod."""
+    """A port of a Service or of a slice; both use the same name for it. In a slice, ``port`` is that of the pod."""
 
     name: str = ""
     port: int = 0
@@ -62,7 +62,7 @@ class KubeService(_Object, frozen=True):
     spec: Spec = Spec()
 
     def reduced(self) -> KubeService:
-        """Without the annotations of others; that of ``kubectl apply`` repeats the whole object."""
+        """Returns a copy with only the annotations that rostra reads. The annotation of ``kubectl apply`` repeats the whole object."""
         ours = {key: value for key, value in self.metadata.annotations.items() if key.startswith(ANNOTATION)}
         return replace(self, metadata=replace(self.metadata, annotations=ours))
 
@@ -105,8 +105,11 @@ class Slice(_Object, frozen=True):
     ports: tuple[Port, ...] | None = None
 
     def of_machine(self, node: str) -> Slice | None:
-        """With only the endpoints of that machine; None if it has none. A slice of another writer than the controller is then kept
-        empty: it shows that the writer has not forgotten the label."""
+        """Returns the slice with only the endpoints of that machine, or None if it has none.
+
+        A slice that the Kubernetes controller did not write is kept empty instead. It shows that its writer has set the label
+        ``rostra-sync``.
+        """
         own = tuple(each for each in self.endpoints or () if each.node_name == node and each.addresses)
         if own and self.address_type in ("IPv4", "IPv6"):
             return replace(self, endpoints=own)
@@ -186,7 +189,7 @@ def _instances(service: KubeService, pods: Mapping[str, _Pod]) -> list[tuple[Ser
 
 
 def _common(service: KubeService) -> Service:
-    """What all instances of a Service share."""
+    """Returns the fields that all instances of a Service share."""
     name, namespace = service.metadata.name, service.metadata.namespace
     given = {key.removeprefix(ANNOTATION): value for key, value in service.metadata.annotations.items() if key.startswith(ANNOTATION)}
     tags = [each.strip().replace("\\,", ",") for each in re.split(r"(?<!\\),", given.get("tags", ""))]
@@ -234,5 +237,5 @@ def _checked(instance: Service, output: str, *, is_ready: bool) -> tuple[Service
 
 
 def _number(text: str, most: int) -> int:
-    """0 unless the text is a number from 1 to ``most``."""
+    """Returns the number in the text if it is from 1 to ``most``, otherwise 0."""
     return int(text) if re.fullmatch(r"\s*[0-9]{1,5}\s*", text, re.ASCII) and int(text) <= most else 0

@@ -1,6 +1,8 @@
-"""Applies the complete lists of a source to this node's state, and handles the silence of the source.
+"""Registers the services that a *source*, such as Docker or Kubernetes, discovers on this node.
 
-A source only says what exists now. So no lost event can leave a stale instance, and nothing needs to be stored.
+A source always delivers the complete list of what exists now, and this module applies the differences. So no lost event can leave a stale
+instance, and nothing needs to be stored. A source is *silent* while its engine or API does not respond. If that lasts too long, the source
+is *overdue*, and its passing instances turn to warning.
 """
 
 from __future__ import annotations
@@ -28,22 +30,24 @@ from rostra.local.records import EXTERNAL_SOURCE, STATED, Origin
 log = logging.getLogger("rostra.local")
 
 PATIENCE_S: Final = 60.0
-"""For this long, the instances of a source that does not answer stay as they are: its containers can outlive a restart of an engine."""
+"""For this long, the instances of a source that does not respond stay as they are: its containers can outlive a restart of an engine."""
 RETRY_S: Final = 5.0
 """Interval of new tries while an ID is taken or the disk fails, and pause after a source has failed with an exception."""
 AT_ONCE: Final = 16
 """Instances in one step of the event loop. A group is never divided."""
 MAX_TEXT: Final = 200
-"""Most characters of a name or a reason in the log, an error or a trouble."""
+"""Maximum length of a name or a reason in the log, an error or a status message."""
 
 _GROUPS = Gauge("rostra_local_source_groups", "Containers or Services of a source: registered, or left_out", ["source", "state"])
 _UP = Gauge("rostra_local_source_up", "Whether a service source is responding", ["source"])
 
 
 class Group(Struct, frozen=True):
-    """The instances of one container, or of one Service: all are accepted, or none. ``name`` is for people, and unique in the source:
-    ``container web-1``. ``problem`` says why the source itself has left out some instances, or all. ``is_unread``: it could not find
-    out yet which instances there are."""
+    """The instances of one container or Kubernetes Service: all are accepted, or none.
+
+    ``name`` is shown to users, and is unique in the source: ``container web-1``. ``problem`` says why the source itself has left out some
+    or all instances. ``is_unread`` means that the source could not determine the instances yet.
+    """
 
     name: str
     services: Sequence[tuple[Service, Sequence[Check]]] = ()
@@ -52,18 +56,18 @@ class Group(Struct, frozen=True):
 
 
 def stated_check(check_id: str, name: str, status: HealthStatus, output: str) -> Check:
-    """Returns a check that nobody runs. It has this status until the source delivers another one."""
+    """Returns a check whose status the source states; it is never run. It has this status until the source delivers another one."""
     return Check("", check_id, name, status=status, output=output, type=STATED)
 
 
 class Receiver(Protocol):
-    """What a source calls. No method waits or raises."""
+    """The interface through which a source delivers its services. No method waits or raises."""
 
     def deliver(self, groups: Iterable[Group]) -> None:
         """Replaces all groups, and ends a silence. A group that is the same object as before costs almost nothing."""
 
     def fail(self, reason: str) -> None:
-        """Begins or continues a silence, which lasts until the next ``deliver``. ``reason`` is a sentence that names what was asked."""
+        """Starts or continues a silence, which lasts until the next ``deliver``. ``reason`` is a sentence that names the failed request."""
 
     def amend(self, groups: Iterable[Group]) -> None:
         """Replaces all groups by what the source has learned in a silence, which goes on. No effect before the first ``deliver``."""
@@ -75,7 +79,8 @@ class Receiver(Protocol):
 class Source(Protocol):
     @property
     def name(self) -> str:
-        """Every instance gets it as the metadata ``external-source``. After a start, this tells which ones in the catalog must stay."""
+        """The source's name. Every instance gets it as the metadata ``external-source``. After a start, it identifies the catalog entries
+        that must stay until the source's first list."""
 
     @property
     def token(self) -> str:
@@ -96,7 +101,7 @@ class Feed:
         """The last group of each name that was given to the state, whatever the result."""
         self._problems: dict[str, str] = {}
         self._blocked: set[str] = set()
-        """Names of the groups that want an ID of somebody else."""
+        """Names of the groups with an ID that another entry already has."""
         self._silence = ""
         self._patient_until = math.inf
         self._is_awaited = True
@@ -242,7 +247,7 @@ class Feed:
 
 
 def printable(text: str) -> str:
-    """Returns the beginning of a stranger's text, with control characters escaped."""
+    """Returns the beginning of untrusted text, with control characters escaped."""
     shown = "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text[: MAX_TEXT + 1])
     return shown if len(shown) <= MAX_TEXT else f"{shown[:MAX_TEXT]}..."
 

@@ -25,7 +25,7 @@ SERVICES: Final = "/api/v1/services"
 SLICES: Final = "/apis/discovery.k8s.io/v1/endpointslices"
 PAUSE_MIN_S: Final = 1.0
 PAUSE_MAX_S: Final = 16.0
-"""The pause before a new list doubles until a watch has held. It is random, because all agents lose an API server at once."""
+"""The pause before a new list doubles until a watch stays open. It is random, because all agents lose an API server at the same time."""
 
 
 class Pods:
@@ -75,7 +75,7 @@ class Pods:
         while True:
             earliest = loop.time() + PAUSE_MIN_S
             await copy.watch()
-            if loop.time() < earliest:  # a server that shuts down ends each watch at once
+            if loop.time() < earliest:  # a server that shuts down closes each watch immediately
                 await asyncio.sleep(PAUSE_MIN_S)
             else:
                 self._pause_s = PAUSE_MIN_S

@@ -1,5 +1,5 @@
 """Tags that other clients may override in the catalog (docs/design/local.md#overridden-tags).
 
 ``overrides``  decides whether the catalog's tags win over those of a registration
-``file``       keeps what that needs over a restart
+``file``       stores the data for that decision across a restart
 """

@@ -1,6 +1,7 @@
-"""Stores which tags the catalog has got (``overrides``), so that a restart loses neither new tags nor an override.
+"""Stores which service tags this node has sent to the catalog, so that a restart loses neither new tags nor another client's override (see
+``overrides``).
 
-The file is written without fsync. If a power cut damages it, the tags of the registrations win.
+The file is written without fsync. If a power cut corrupts it, the tags of the registrations win.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Decides whose tags count if a service has ``enable_tag_override``, and the catalog has other tags than this node. Pure.
+"""Decides whose tags win if a service has ``enable_tag_override``, and the catalog has other tags than this node. Does no I/O.
 
-The catalog's tags win only over tags that it has got from this node, because only then can another client have overridden them.
+The catalog's tags win only after it has received the registered tags from this node (a *delivery*). Only then can a difference be another
+client's override.
 """
 
 from __future__ import annotations
@@ -15,11 +16,12 @@ from rostra.common.model.topics import SEPARATOR
 from rostra.local.core import LocalState
 
 MAX_REPLACED: Final = 4096
-"""Most replaced sets of tags that are remembered, of all services together. The oldest one is forgotten first."""
+"""Maximum number of replaced sets of tags that are remembered, of all services together. The oldest one is forgotten first."""
 
 
 class Delivery(Struct, frozen=True):
-    """The catalog has got the tags of a registration. At the log index ``index`` it had ``shown``: these, or an override of them."""
+    """Records that the catalog has received the tags ``registered``. At the log index ``index``, it had the tags ``shown``: the same ones,
+    or an override."""
 
     registered: tuple[str, ...]
     shown: tuple[str, ...]
@@ -35,7 +37,7 @@ class Deliveries(Struct):
 
 
 class TagOverrides:
-    """Follows the services of ``state``."""
+    """Tracks the deliveries for the services of ``state``."""
 
     def __init__(self, state: LocalState) -> None:
         self._state = state
@@ -43,7 +45,8 @@ class TagOverrides:
         self._has_changed = False
 
     def restore(self, stored: Deliveries | None) -> None:
-        """Takes what the last run has stored. None: that was an older version, which let the catalog's tags win after each start."""
+        """Restores what the last run has stored. None means that it was an older version, which let the catalog's tags win after each
+        start."""
         if stored is not None:
             self._known = stored
             return
@@ -57,7 +60,8 @@ class TagOverrides:
         return self._known if has_changed else None
 
     def follow(self, service_id: str, here: Service | None) -> None:
-        """Takes the present service with this ID in lower case. New tags, or a removal, end the delivery."""
+        """Forgets the delivery if the service has new tags or was removed. ``service_id`` is in lower case, and ``here`` is the current
+        service."""
         delivery = self._known.by_service.get(service_id)
         if delivery is None or (here and here.enable_tag_override and self._state.registered_tags(here.id) == delivery.registered):
             return
@@ -85,7 +89,7 @@ class TagOverrides:
         delivery = self._known.by_service.get(there.id.lower())
         if here is None or delivery is None:
             return
-        # A restore writes every record anew, also serfHealth, which no override does. In a log that was put back, the index is lower.
+        # A restore writes every record anew, also serfHealth, which no override does. In a log that was rolled back, the index is lower.
         may_be_restored = member_index > delivery.index or there.modify_index < delivery.index
         if not (may_be_restored and _digest(there.id, there.tags) in self._known.replaced):
             self._state.override_tags(there.id, there.tags)

@@ -1,4 +1,4 @@
-"""What becomes of the tokens of this node's registrations.
+"""Monitors the ACL tokens of this node's registrations.
 
-``gone``  names the services whose token no longer exists
+``gone``  reports the services whose token no longer exists
 """

@@ -1,7 +1,8 @@
-"""Names the services of this node whose token no longer exists (docs/guides/operate/troubleshooting.md).
+"""Reports the services of this node whose ACL token no longer exists, as a problem in ``rostra status``
+(docs/guides/operate/troubleshooting.md).
 
-The catalog keeps such a service, and nothing is sent while it does not change. So no refusal shows the problem until the node has left, or
-the service has changed. By then the service is lost.
+The catalog keeps such a service, and nothing is sent while it does not change. So no refused write would show the problem until the node
+has left, or the service has changed. By then the service is lost.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 
 TROUBLE: Final = "token_gone"
 LOOK_S: Final = 10.0
-"""The process watches the tokens that exist, so a look asks a server only about the others."""
+"""The process watches the tokens that exist, so each scan queries a server only about the others."""
 MOST_NAMES: Final = 5
 
 
 class GoneTokens:
-    """Reports the trouble ``token_gone``. ``tokens`` are those of the agent."""
+    """Reports the problem ``token_gone``. ``tokens`` are the agent's own tokens."""
 
     def __init__(self, state: LocalState, tokens: OwnTokens | None, callers: Callers) -> None:
         self._state = state
@@ -41,7 +42,7 @@ class GoneTokens:
             await self.look()
 
     async def look(self) -> None:
-        """While no server tells about a token, the last result stays."""
+        """Reports or clears the problem. If no server can check a token, the last result stays."""
         with suppress(RostraError):
             if lost := await self._at_risk() if self._callers.is_on else ():
                 more = f" and {len(lost) - MOST_NAMES:,} more" if len(lost) > MOST_NAMES else ""
@@ -50,7 +51,7 @@ class GoneTokens:
                 troubles.clear(TROUBLE)
 
     async def _at_risk(self) -> Sequence[str]:
-        """The IDs of the services whose token is gone, and which no token of the agent may register in its place."""
+        """Returns the IDs of the services whose token is gone, and which no token of the agent may register instead."""
         state = self._state
         known: dict[str, Permissions | None] = {}
 
@@ -69,7 +70,7 @@ class GoneTokens:
         return lost
 
     async def _permissions(self, secret: str) -> Permissions | None:
-        """None if the token does not exist. Raises ``RostraError`` if no server tells."""
+        """Returns the permissions of a token, or None if it does not exist. Raises ``RostraError`` if no server responds."""
         try:
             permissions = await self._callers.permissions(secret)
         except UnknownToken:

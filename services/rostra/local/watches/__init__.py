@@ -1,5 +1,5 @@
 """The ``watches`` of the configuration. They run beside the local role, because a node has exactly one process with that role.
 
-``runner``    asks the HTTP API with blocking queries, and gives each change to the handler
+``runner``    sends blocking queries to the HTTP API, and passes each change to the handler
 ``handlers``  runs a program, or sends a request
 """

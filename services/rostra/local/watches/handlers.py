@@ -1,4 +1,4 @@
-"""Gives the document of a watch to a program or a URL."""
+"""Runs the handler of a configured watch: passes the watched data, a JSON document, to a command or an HTTP endpoint."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ GRACE_S: Final = 2.0
 
 
 class Handled(NamedTuple):
-    """``failure`` is empty after a success. ``output`` is the end of what the handler has written."""
+    """The result of a handler. ``failure`` is empty after a success. ``output`` is the end of what the handler has written."""
 
     failure: str
     output: str = ""
 
 
 async def handle(plan: Plan, index: int, document: bytes, dialer: Dialer) -> Handled:
-    """A program has no time limit, as in Consul, and what it starts in the background goes on."""
+    """Runs the handler and returns its result. A command has no time limit, as in Consul, and its background processes keep running."""
     if isinstance(plan.handler, HttpHandler):
         return await _send(plan.handler, index, document, dialer)
     args: list[str | bytes]
@@ -46,7 +46,7 @@ async def handle(plan: Plan, index: int, document: bytes, dialer: Dialer) -> Han
 
 
 async def _send(handler: HttpHandler, index: int, document: bytes, dialer: Dialer) -> Handled:
-    """The request is that of an HTTP check, with its redirects and limits."""
+    """Sends the document to a URL, with the same redirects and limits as an HTTP check."""
     own = {"Content-Type": "application/json", "X-Consul-Index": str(index), "User-Agent": f"rostra/{VERSION}", "Accept": "*/*"}
     given = {name.lower() for name, _ in handler.header}
     definition = CheckDefinition(

@@ -1,4 +1,4 @@
-"""Asks the HTTP API with blocking queries, and gives each change to the handler of the watch.
+"""Runs the watches in the agent's configuration: sends blocking queries to the HTTP API, and passes each change to the watch's handler.
 
 A watch is a client like any other: its token decides what it sees. Its connections stay within the process, so it needs no open port.
 """
@@ -29,9 +29,9 @@ log = logging.getLogger("rostra.local")
 
 RETRY_S, RETRY_MAX_S = 1.0, 30.0
 SLOW_S: Final = 60.0
-"""A handler that runs this long is logged, because its watch sees no change until it has ended."""
+"""A handler that runs this long is logged, because its watch sees no change until it has exited."""
 THREAD_BYTES: Final = 100_000
-"""Larger answers are converted in a thread."""
+"""Larger responses are parsed in a thread."""
 OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
 
 RUNS: Final = Counter("rostra_watch_handler_runs", "Watch handler runs, by outcome: success or failure", ["type", "outcome"])
@@ -42,8 +42,8 @@ Connect: TypeAlias = Callable[[], Awaitable[Streams]]
 
 
 class Watches(Part):
-    """A part of the process. ``connect`` opens a connection to the HTTP API. Each watch runs one handler at a time, and then gets the
-    latest state."""
+    """The background task that runs all watches. ``connect`` opens a connection to the HTTP API. Each watch runs one handler at a time, and
+    then fetches the latest state."""
 
     name = "watches"
 
@@ -55,12 +55,12 @@ class Watches(Part):
         self._handlers: dict[Plan, asyncio.Task[None]] = {}
 
     def reload(self, plans: Sequence[Plan]) -> None:
-        """Starts all watches anew, so each handler gets the present state again, as in Consul. Handlers that run are not interrupted."""
+        """Restarts all watches, so each handler gets the current state again, as in Consul. Running handlers are not interrupted."""
         self._plans = plans
         self._reloaded.set()
 
     async def run(self) -> None:
-        """Runs until it is cancelled, which also ends the handlers."""
+        """Runs until it is cancelled, which also cancels the handlers."""
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._reloaded.clear()
@@ -76,7 +76,7 @@ class Watches(Part):
 
     async def _follow(self, plan: Plan, tasks: asyncio.TaskGroup) -> None:
         follower, failures = Follower(plan.watched, RETRY_S, RETRY_MAX_S), QUERY_FAILURES.labels(plan.watched.type)
-        RUNS.labels(plan.watched.type, "failure")  # an alert on its increase needs the 0 before
+        RUNS.labels(plan.watched.type, "failure")  # exports the initial 0, which an alert on an increase needs
         while True:
             await self._wait_for_handler(plan)
             try:
@@ -91,16 +91,17 @@ class Watches(Part):
                 continue
             troubles.clear("watch_refused", source=plan)
             if document:
-                await self._wait_for_handler(plan)  # the same watch may be written twice
+                await self._wait_for_handler(plan)  # the same watch may be configured twice
                 self._handlers[plan] = tasks.create_task(self._handle(plan, index, document), name="watch handler")
 
     async def _wait_for_handler(self, plan: Plan) -> None:
-        """The handler may be of the time before a reload."""
+        """Waits until the watch's handler has finished. It may have been started before a reload."""
         while (handler := self._handlers.get(plan)) is not None:
             if not (await asyncio.wait([handler], timeout=SLOW_S))[0]:
                 log.warning("watch handler still runs: its watch waits", extra=_fields(plan))
 
     async def _ask(self, plan: Plan, follower: Follower) -> tuple[int, bytes]:
+        """Sends one blocking query. Returns its index and the input for the handler, which is empty if nothing has changed."""
         scope = {"dc": plan.datacenter, "stale": "true" * plan.stale, "index": follower.index}
         query = urlencode({**follower.query, **{name: value for name, value in scope.items() if value}}, doseq=True)
         headers = [("Host", "localhost"), *([("X-Consul-Token", plan.token)] if plan.token else [])]
@@ -130,7 +131,7 @@ class Watches(Part):
         RUNS.labels(plan.watched.type, "failure" if failure else "success").inc()
         if failure:
             log.error("watch handler failed", extra={**_fields(plan), "error": failure})
-        # Only at this level, as in Consul: a handler may repeat the keys that it got.
+        # The output is logged only at debug level, as in Consul, because a handler may print the keys that it received.
         log.debug("watch handler ended", extra={**_fields(plan), "index": index, "output": output})
 
 
