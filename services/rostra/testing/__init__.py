@@ -2,13 +2,13 @@
 
 ``plugin``        the fixtures; pytest loads it by its entry point
 ``run``           the agents of one run of pytest; a failed test shows their logs
-``pointing``      points the program under test to the agent of the test
-``agent``         an agent: addresses, log, faults; with ``service``, an instance whose health the test decides
+``pointing``      redirects the application under test to the test's agent
+``agent``         an agent: addresses, log, faults; ``service`` is an instance whose health the test controls
 ``cluster``       several agents, and the network between them
-``launcher``      starts agents, with ``addresses`` of their own; ``requests`` asks them
-``forked``        starts processes by a ``fork_server``, which has imported rostra already
+``launcher``      starts agents, with ``addresses`` of their own; ``requests`` calls their HTTP API
+``forked``        starts processes through a ``fork_server``, which has imported rostra already
 ``spawned``       starts them without a fork, on macOS
-``faults``        runs in an agent: its clock jumps, its network is cut
+``faults``        runs inside an agent, and injects clock jumps and network partitions
 
 Tests use the types ``Agent``, ``Cluster`` and ``StartCluster`` for their annotations.
 """

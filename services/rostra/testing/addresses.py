@@ -1,5 +1,8 @@
-"""Addresses for agents: each has a loopback address of its own, so the usual ports are free, and a program that still talks to the agent of
-an earlier test does not reach the next one. Where the machine lacks these addresses, as macOS does, each has its own ports instead."""
+"""Allocates addresses and ports for test agents.
+
+Each agent gets its own loopback address. So the default ports are free, and an application that still calls the agent of an earlier test
+does not reach the next one. If the machine lacks these addresses, as macOS does, each agent gets its own ports instead.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +17,15 @@ from typing import Final
 NETWORK: Final = "127.64.0.0/10"
 SHARED_HOST: Final = "127.0.0.1"
 _BLOCKS: Final = range(20_000, 32_000, 6)
-"""Below the ephemeral ports, so that no outgoing connection takes a port while its agent starts or restarts."""
+"""The first port of each block. All are below the ephemeral ports, so that no outgoing connection takes a port while its agent starts or
+restarts."""
 _SIZE_MIN: Final = 256
 _LOOPBACK: Final = ipaddress.IPv4Network("127.0.0.0/8")
 
 
 @dataclass(frozen=True, slots=True)
 class Ports:
-    """The ports of an agent: Consul's, or free ones where another program listens on all addresses."""
+    """The ports of an agent: Consul's defaults, or free ports where another process listens on all addresses."""
 
     http: int = 8500
     dns: int = 8600
@@ -42,7 +46,7 @@ USUAL: Final = Ports()
 
 
 def addresses(network: str) -> Iterator[str]:
-    """Returns the addresses of ``network`` in turn, from a random one on, so that test runs side by side have different ones. Raises
+    """Returns the addresses of ``network`` in turn, starting at a random one, so that concurrent test runs use different ones. Raises
     ``ValueError`` if the network is not a part of 127.0.0.0/8, or is small."""
     found = ipaddress.IPv4Network(network)
     if not found.subnet_of(_LOOPBACK) or found.num_addresses < _SIZE_MIN:
@@ -70,7 +74,7 @@ def _from(found: ipaddress.IPv4Network, number: int) -> Iterator[str]:
     while True:
         number = (number + 1) % found.num_addresses
         address = str(found[number])
-        if not address.endswith((".0", ".255")):  # some programs take these for addresses of networks
+        if not address.endswith((".0", ".255")):  # some programs treat these as network or broadcast addresses
             yield address
 
 

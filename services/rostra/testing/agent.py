@@ -1,4 +1,4 @@
-"""An agent that a test uses."""
+"""An agent process for a test: starts and stops it, calls its HTTP API, and injects faults."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ Endpoint = tuple[str, int]
 
 
 class Fork(Protocol):
-    """Starts an agent in ``directory``. ``standard``: its standard input, output and error."""
+    """Starts an agent in ``directory``. ``standard`` are the file descriptors of its standard input, output and error."""
 
     def __call__(
         self, directory: Path, arguments: Sequence[str], variables: Mapping[str, str], standard: Sequence[int]
@@ -158,7 +158,7 @@ class Agent:
 
     def restart(self) -> None:
         """Kills the agent, and starts it again at the same address. An agent of ``rostra_agent`` has then forgotten everything, so the
-        program under test must register again. The members of a cluster keep their data. Clock and network stay as they were."""
+        application under test must register again. The members of a cluster keep their data. Clock and network stay as they were."""
         self.kill()
         self._launch()
         for order in tuple(self._faults.values()):
@@ -166,7 +166,7 @@ class Agent:
         self.wait_until_ready()
 
     def assert_unharmed(self) -> None:
-        """Raises ``AgentFailed`` if the agent has ended by itself."""
+        """Raises ``AgentFailed`` if the agent has exited without being stopped by the test."""
         if not self._is_ended and (code := self._process.poll()) is not None:
             raise AgentFailed(f"the agent {self.name} has ended by itself with exit code {code}:\n{self.log}")
 
@@ -193,7 +193,7 @@ class Agent:
             self._check(deadline, f"{servers} servers are not in its catalog")
 
     def _wait_for_news(self, deadline: float) -> None:
-        """Reads what the agent tells its service manager, until all its roles serve."""
+        """Reads the agent's systemd status notifications, until all its roles serve."""
         status = ""
         while True:
             try:
@@ -227,7 +227,7 @@ class Agent:
             raise
 
     def _order(self, order: Mapping[str, object]) -> None:
-        """Returns when the agent has obeyed (``faults``), or at once if it does not run: then it obeys when it is started again."""
+        """Sends a fault command (see ``faults``), and waits until the agent has applied it. A stopped agent gets it when it restarts."""
         self._faults[tuple(order)] = order
         if self.is_running:
             self._orders.sendall(json.dumps(order).encode() + b"\n")

@@ -1,4 +1,4 @@
-"""A cluster that a test uses, and the network between its agents, which can be cut."""
+"""A cluster of agents for a test, with a network that the test can partition."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _FLAGS: Final = (
     '-hcl=gossip_lan { gossip_interval = "50ms" probe_interval = "200ms" probe_timeout = "100ms" suspicion_mult = 3 }',
     '-hcl=autopilot { server_stabilization_time = "1s" }',
 )
-"""A leader is replaced within 1.5 s, and a failed member found within about 3 s: tests wait for it."""
+"""Short timeouts, because tests wait for them: a leader is replaced within 1.5 s, and a failed member is detected within about 3 s."""
 
 
 class StartCluster(Protocol):
@@ -59,8 +59,7 @@ class Cluster:
         """Returns when every agent serves, and finds all servers healthy."""
         for agent in self.agents:
             agent.wait_until_ready(len(self.servers))
-        # The first command on a key needs a response of every server (docs/design/versions.md), and a test may cut one off before
-        # it.
+        # The first write to a key needs a response from every server (docs/design/versions.md). Do it now, before a test partitions one.
         self.servers[0].request("DELETE", "/v1/kv/rostra-testing")
 
     @property
@@ -99,7 +98,8 @@ class Cluster:
                 one.request("PUT", f"/v1/agent/join/{other.host}:{other.ports.serf_lan}")
 
     def _server_at(self, address: str) -> Agent:
-        """Compares the port only where servers share a host, because the flags of a test may override it."""
+        """Returns the server with this address. Compares the port only where servers share a host, because the flags of a test may override
+        it."""
         host, _, port = address.rpartition(":")
         found = [server for server in self.servers if server.host == host]
         return next((server for server in found if server.ports.server == int(port)), found[0])
@@ -124,7 +124,7 @@ def _server(agent: Agent) -> Endpoint:
 
 
 def _leader_of(server: Agent) -> str:
-    """The address of the leader that a server follows; empty if it has none, or does not answer."""
+    """Returns the address of the leader that a server follows, or an empty string if it has none or does not respond."""
     try:
         response = server.request("GET", "/v1/status/leader")
     except OSError:

@@ -1,9 +1,11 @@
-"""Faults in an agent's own process: a wall clock that jumps, and a network that is cut. So they need no privileges.
+"""Injects faults into a test agent: jumps of the wall clock, and network partitions. It runs inside the agent's process, so it needs no
+privileges.
 
-The agent gets orders on standard input, a socket: one JSON object on each line, each answered when it is obeyed.
+The agent reads commands from standard input, which is a socket. Each is one JSON object on a line, and is acknowledged once it is applied:
 
-``{"clock_s": 60}``                          the wall clock is now a minute ahead of the system's
-``{"datagrams": […], "connections": […]}``   the endpoints, ``[host, port]`` each, to which no datagram and no connection gets through
+``{"clock_s": 60}`` sets the wall clock a minute ahead of the system's.
+
+``{"datagrams": […], "connections": […]}`` lists the endpoints, each as ``[host, port]``, to which datagrams and connections are blocked.
 
 Only this module changes how an agent runs; the product has no switch for it that could be set by mistake.
 """
@@ -44,7 +46,8 @@ _clock = _Clock()
 
 
 def install_clock() -> None:
-    """Puts the clock in place of the system's. Must run before the import of rostra's modules, which keep the functions they found."""
+    """Replaces the system's wall clock. Must run before rostra's modules are imported, because they keep references to the time
+    functions."""
     import grpc.aio  # noqa: F401 - its modules are changed below
 
     system = ModuleType("time")
@@ -57,7 +60,7 @@ def install_clock() -> None:
 
 
 class _Network:
-    """What this agent can reach. A connection needs both directions, so it also waits where only one of them is cut."""
+    """The endpoints that this agent cannot reach. A connection needs both directions, so it also stalls if only one of them is blocked."""
 
     def __init__(self) -> None:
         self.datagrams: frozenset[Endpoint] = frozenset()
@@ -70,7 +73,7 @@ class _Network:
         self._changed = asyncio.Event()
 
     async def reach(self, endpoint: Endpoint) -> None:
-        """Returns when data gets through to ``endpoint``: as with lost packets, nothing fails, and nothing arrives."""
+        """Waits while ``endpoint`` is blocked. As with lost packets, nothing fails and nothing arrives."""
         while endpoint in self._connections:
             await self._changed.wait()
 
@@ -79,7 +82,7 @@ _network = _Network()
 
 
 class _Loop(uvloop.Loop):
-    """An event loop whose datagrams and new connections pass ``_network``."""
+    """An event loop whose datagrams and new connections are subject to the partitions in ``_network``."""
 
     async def create_connection(self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:
         await _network.reach((host, port))
@@ -96,7 +99,7 @@ class _Loop(uvloop.Loop):
 
 
 class _Datagrams:
-    """A transport that loses what the network loses."""
+    """A datagram transport that drops the packets to blocked endpoints."""
 
     def __init__(self, transport: asyncio.DatagramTransport) -> None:
         self._transport = transport
@@ -110,8 +113,8 @@ class _Datagrams:
 
 
 def install_network() -> None:
-    """Puts the network between agents into place. gRPC opens its connections itself, so each of them leads through a relay in this process,
-    on the address of its target."""
+    """Makes gRPC connections subject to partitions. gRPC opens its connections itself, so each is routed through a relay in this process,
+    which listens on the IP address of its target."""
     from rostra.agent.tls import connector
 
     connect = vars(connector)["connect"]
@@ -162,7 +165,7 @@ async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, tar
 
 
 def obey() -> None:
-    """Makes this process, a new agent's, read its orders from standard input as soon as its event loop exists."""
+    """Makes this new agent process read fault commands from standard input as soon as its event loop exists."""
 
     def create_loop() -> asyncio.AbstractEventLoop:
         loop = _Loop()

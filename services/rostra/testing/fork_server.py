@@ -1,9 +1,10 @@
-"""Imports rostra once, then forks an agent for each request. The imports are most of the time that an agent needs to start.
+"""Imports rostra once, then forks an agent for each request. The imports take most of an agent's startup time.
 
-Standard input is a socket. A request on it is one JSON object, with four open files: standard input, output and error of the agent, and a
-socket that brings its process ID and, after its end, its exit code. When the other end of that socket is closed, the agent is killed. When
-the other end of standard input is closed, all of them are. The kernel closes both ends when the process that uses the agents ends for any
-reason.
+Standard input is a socket. Each request on it is one JSON object with four file descriptors: the agent's standard input, output and error,
+and a *status socket*. The fork server writes the agent's process ID to the status socket, and later its exit code.
+
+When the other end of a status socket is closed, that agent is killed. When the other end of standard input is closed, all agents are. The
+kernel closes both when the test process exits for any reason.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ MODULES: Final = (
     "cli.entry", "cli.main", "consensus.raft.role", "gateway.grpc_port.port", "xds.servicer",
     "agent.listeners.operators_servicer", "agent.listeners.authorizer", "agent.node.metrics_port", "agent.tls.peer_names",
 )  # fmt: skip
-"""Those that an agent imports when it starts its roles."""
+"""The modules that an agent imports when it starts its roles."""
 REQUEST_MAX: Final = 1 << 17
 FILES: Final = 4
 _HUNG_UP: Final = 0
@@ -34,7 +35,8 @@ _HUNG_UP: Final = 0
 
 
 def main() -> NoReturn:
-    """Serves a test run, whose agents take orders (``faults``). The argument is the directory of the run, which is deleted at the end."""
+    """Serves a test run, whose agents accept fault commands (``faults``). The argument is the directory of the run, which is deleted at the
+    end."""
     from rostra.testing import faults
 
     faults.install_clock()
@@ -46,17 +48,17 @@ def main() -> NoReturn:
     logs.is_synchronous = True
 
     def prepare(_: object) -> None:
-        os.environ[PARENT_VARIABLE] = str(os.getppid())  # so that the agent also ends if this process is killed
+        os.environ[PARENT_VARIABLE] = str(os.getppid())  # so that the agent also exits if this process is killed
         faults.obey()
 
     code = serve(prepare, directory=sys.argv[1])
     sys.stdout.flush()
-    os._exit(code)  # to take all modules apart would take longer than to start an agent
+    os._exit(code)  # finalizing all modules would take longer than starting an agent
 
 
 def import_agent(more: Callable[[], object] = lambda: None) -> None:
-    """Imports everything, and reads a configuration, since the first one takes 15 ms longer than the next. Calls ``more`` before memory is
-    made ready to be shared."""
+    """Imports all modules of an agent, and loads a configuration, because the first load takes 15 ms longer than later ones. Then calls
+    ``more``, and freezes the garbage collector."""
     for module in MODULES:
         import_module(f"rostra.{module}")
     import_module("rostra.agent.compose.composition").load_early(["gateway"])
@@ -65,7 +67,7 @@ def import_agent(more: Callable[[], object] = lambda: None) -> None:
     import_module("rostra.config").load(["-dev"], {})
     more()
     gc.collect()
-    gc.freeze()  # what a collection does not touch stays shared
+    gc.freeze()  # memory that no garbage collection touches stays shared after a fork
 
 
 def _prepare_metrics() -> None:
@@ -117,7 +119,7 @@ def serve(prepare: Callable[[Mapping[str, Any]], object], directory: str = "") -
 
 
 class _Children:
-    """The agents, by the socket that reports each. ``wakeup`` is readable when one has ended."""
+    """The forked agents, keyed by their status sockets. The descriptor ``wakeup`` becomes readable when one has exited."""
 
     def __init__(self) -> None:
         self.wakeup, self._signals = os.pipe()
@@ -157,7 +159,7 @@ class _Children:
             self.forget(status)
 
     def leave(self) -> None:
-        """In a new process, which has no part in all this."""
+        """Closes the inherited descriptors and resets the signal handling. Called in a newly forked agent."""
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         for descriptor in (self.wakeup, self._signals, *self._running, *self._ended):
@@ -172,15 +174,15 @@ def _send(status: int, number: int) -> None:
 
 
 def _kill(pid: int) -> None:
-    """With the programs that it has started."""
+    """Kills an agent, and the processes that it has started."""
     for kill in (os.killpg, os.kill):
         with contextlib.suppress(ProcessLookupError):  # it has no group of its own yet
             kill(pid, signal.SIGKILL)
 
 
 def _run(request: Mapping[str, Any], files: list[int], variables: frozenset[str], prepare: Callable[[Mapping[str, Any]], object]) -> int:
-    """As ``subprocess.Popen`` with ``start_new_session`` does it, but for the new program. ``variables``: those of this process, of which
-    the agent gets none."""
+    """Sets up the forked process as ``subprocess.Popen`` with ``start_new_session`` would, runs the command line and returns its exit code.
+    ``variables`` are the environment variables of the fork server, which the agent does not inherit."""
     os.setsid()
     for number, file in enumerate(files):
         os.dup2(file, number)

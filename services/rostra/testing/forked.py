@@ -20,7 +20,7 @@ _NUMBER_MAX: Final = 20
 
 class ForkServer:
     """A process that forks agents. ``command`` runs ``fork_server.serve``; its errors go to this process's standard error, or to
-    ``stderr``. Its end, and so that of all agents, is ``close`` or the end of this process."""
+    ``stderr``. It exits and kills all agents at ``close``, or when this process exits."""
 
     def __init__(self, command: Sequence[str], environment: Mapping[str, str], stderr: int | None = None) -> None:
         self._requests, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -32,16 +32,16 @@ class ForkServer:
     def start(
         self, directory: Path, environment: Mapping[str, str], arguments: Sequence[str], standard: Sequence[int], **more: Any
     ) -> Forked:
-        """Runs ``rostra ARGUMENTS`` in ``directory``. ``standard`` are its standard input, output and error, which stay the caller's.
-        ``more`` is for the fork server's ``prepare``. Raises ``OSError`` if the fork server has ended."""
+        """Runs ``rostra ARGUMENTS`` in ``directory``. ``standard`` are its standard input, output and error, which the caller must still
+        close. ``more`` is for the fork server's ``prepare``. Raises ``OSError`` if the fork server has exited."""
         request = json.dumps({"folder": str(directory), "environment": dict(environment), "arguments": list(arguments), **more})
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        with theirs, contextlib.suppress(OSError):  # it has ended: nobody will answer
+        with theirs, contextlib.suppress(OSError):  # the fork server has exited; ``Forked`` then raises
             socket.send_fds(self._requests, [request.encode()], [*standard, theirs.fileno()])
         return Forked(ours)
 
     def close(self) -> None:
-        """Kills all agents, and returns when they have ended."""
+        """Kills all agents, and returns when they have exited."""
         self._requests.close()
         self._process.wait()
 
@@ -63,12 +63,12 @@ class Forked:
         """Returns the exit code, or None while the process runs."""
         with self._lock:
             if self._code is None and select.select([self._status], [], [], 0)[0]:
-                self._code = int(self._status.recv(_NUMBER_MAX) or -signal.SIGKILL)  # nothing: the fork server was killed
+                self._code = int(self._status.recv(_NUMBER_MAX) or -signal.SIGKILL)  # no data means that the fork server was killed
                 self._status.close()
             return self._code
 
     def wait(self, timeout: float) -> int:
-        """As ``subprocess.Popen.wait``."""
+        """Waits for the process to exit, like ``subprocess.Popen.wait``."""
         deadline = time.monotonic() + timeout
         while (code := self.poll()) is None:
             left_s = deadline - time.monotonic()
@@ -86,7 +86,7 @@ class Forked:
         self.send_signal(signal.SIGKILL)
 
     def close(self) -> None:
-        """Kills the process if it runs, and does not wait for its end."""
+        """Kills the process if it runs, and does not wait for it to exit."""
         with self._lock:
             if self._code is None:
                 self._code = -signal.SIGKILL

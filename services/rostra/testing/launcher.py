@@ -24,7 +24,8 @@ _OF_AGENTS: Final = ("CONSUL_", "ROSTRA_", "NOTIFY_SOCKET", "WATCHDOG_")
 
 
 class Launcher:
-    """Starts agents with addresses of ``network``. They and their directories are gone after ``close``, or when this process has ended."""
+    """Starts agents with addresses of ``network``. They are killed and their directories deleted at ``close``, or when this process
+    exits."""
 
     def __init__(self, network: str = NETWORK) -> None:
         self._addresses = addresses(network)
@@ -37,12 +38,12 @@ class Launcher:
             self._server = Spawner() if IS_MACOS else ForkServer(command, self._environment, errors.fileno())
 
     def start(self, flags: Sequence[str] = (), *, name: str = "agent", token: str = "") -> Agent:
-        """Starts an agent for development, and does not wait for it. With a ``token``, access control is on, and the token may do
+        """Starts a ``-dev`` agent, and does not wait for it. With a ``token``, access control is on, and the token may do
         everything."""
         return self.fork((*FLAGS, *flags), name, token)
 
     def fork(self, flags: Sequence[str], name: str, token: str = "") -> Agent:
-        """As ``start``, but of any kind."""
+        """Like ``start``, but without the default flags, so it can start any kind of agent."""
         flags = (*_access_control(token), *flags)
         return Agent(self._fork, self._directory / str(next(self._numbers)), name, next(self._addresses), flags, token)
 

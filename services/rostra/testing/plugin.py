@@ -1,4 +1,4 @@
-"""The pytest plugin: fixtures with agents for tests. pytest loads it in every run, so it imports nothing until a test asks for an agent."""
+"""The pytest plugin: fixtures with agents for tests. pytest loads it in every run, so it imports nothing until a test requests an agent."""
 
 from __future__ import annotations
 

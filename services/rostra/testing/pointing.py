@@ -1,7 +1,8 @@
-"""Points the program under test to the agent of a test, so that it never talks to the developer's own.
+"""Redirects the application under test to the test's agent, so that it never calls the developer's own agent.
 
-New clients and child processes find the agent in the environment. A ``Client()`` that exists already, as one made at import, is moved in
-place. The client has no hook for that, which only tests need: this module finds it with the garbage collector, and knows its parts.
+New clients and child processes find the agent in the environment. A ``Client()`` that exists already, such as one created at import, is
+modified in place. The client has no hook for that, because only tests need it. So this module finds such clients through the garbage
+collector, and changes their private attributes.
 """
 
 from __future__ import annotations
@@ -29,17 +30,20 @@ _OF_ANOTHER_AGENT: Final = ("CONSUL_HTTP_", "CONSUL_GRPC_", "CONSUL_CA", "CONSUL
 
 
 class _Variables(ChainMap[str, str]):
-    """The environment, and then the token of the test's agent. Marks the settings of a client that was given no address.
+    """The environment, with the token of the test's agent as a fallback. Its type also marks the settings of a client that was given no
+    address.
 
-    The token is not in the environment itself: a test expects ``Client(agent.url)`` to have no permissions."""
+    The token is not in the environment itself, because a test expects ``Client(agent.url)`` to have no permissions.
+    """
 
 
 @contextmanager
 def pointed_to(agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
-    """``patch`` is the test's own, so that its changes of the same variables are undone in the right order."""
+    """Redirects all clients without an explicit address to ``agent`` during the block. ``patch`` must be the test's own, so that the test's
+    changes to the same variables are undone in the right order."""
     outside = os.environ.get(ADDRESS)
     for name in [name for name in os.environ if name.startswith(_OF_ANOTHER_AGENT)]:
-        if (name, os.environ[name]) != (TOKEN, agent.token):  # a project may have set the token of its marker
+        if (name, os.environ[name]) != (TOKEN, agent.token):  # a project may have set the variable to the token in its ``rostra`` marker
             patch.delenv(name)
     for name, value in agent.environment.items():
         if name != TOKEN:
@@ -65,7 +69,7 @@ def pointed_to(agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 def _clients() -> list[Client]:
-    """Each object refers to its class."""
+    """Returns all ``Client`` objects. The garbage collector finds them because each object refers to its class."""
     kinds = [Client]
     for kind in kinds:
         kinds += kind.__subclasses__()
@@ -73,12 +77,12 @@ def _clients() -> list[Client]:
 
 
 def _has_no_address(old: Settings, outside: str | None) -> bool:
-    """``is`` tells the default from an argument with the same text."""
+    """Whether the client was created without an explicit address. ``is`` distinguishes the default from an argument with the same text."""
     return isinstance(old._environ, _Variables) or old.address is settings.ADDRESS or old.address == outside
 
 
 def _move(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str) -> None:
-    """The client forgets its connections, the instances that it avoids, and what it knows by its watches."""
+    """Gives a client new settings, and discards its connections, its list of avoided instances and the data of its watches."""
     http, pool = client._http, client._http._pool
     parts = [part for part in vars(client).values() if part is not http and _is_ours(part) and hasattr(part, "close")]
 
@@ -89,7 +93,7 @@ def _move(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str)
 
     if pool is not None and not pool.loop.is_closed():
         _run(forget(), pool.loop)
-    else:  # the watches have ended with their loop, but their last values would serve as a fallback
+    else:  # the watches have stopped with their loop, but their last values would serve as a fallback
         client._chooser._lists._copies.clear()
         client.keys._settings._copies.clear()
     client._chooser._avoided.clear()
@@ -97,7 +101,8 @@ def _move(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str)
 
 
 def _run(work: Coroutine[Any, Any, None], loop: asyncio.AbstractEventLoop) -> None:
-    """Waits for the end, except in an async test, which must not block. The loop of pytest-asyncio rests between tests."""
+    """Runs ``work`` on ``loop`` and waits for it, except in an async test, which must not block. The loop of pytest-asyncio is stopped
+    between tests, so it may have to be run here."""
     done = asyncio.run_coroutine_threadsafe(work, loop)
     if asyncio._get_running_loop() is None:
         if not loop.is_running():
@@ -106,5 +111,5 @@ def _run(work: Coroutine[Any, Any, None], loop: asyncio.AbstractEventLoop) -> No
 
 
 def _is_ours(part: object) -> bool:
-    """A subclass of ``Client`` may have other parts."""
+    """Whether an attribute of a client belongs to rostra. A subclass of ``Client`` may have others."""
     return type(part).__module__.startswith("rostra.client.")

@@ -13,7 +13,7 @@ LIMIT_S: Final = 10.0
 
 @dataclass(frozen=True, slots=True)
 class JsonResponse:
-    """``value`` is the decoded JSON, or None if the body is not JSON."""
+    """An HTTP response. ``index`` is its ``X-Consul-Index``, and ``value`` is its body decoded as JSON."""
 
     status: int
     index: int

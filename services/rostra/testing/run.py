@@ -1,6 +1,7 @@
-"""The agents of one run of pytest: the next one is started while a test runs, and a failed test shows the logs of its agents.
+"""Manages the agents of one pytest run. It starts the next test's agent while a test runs, and adds the agents' logs to the report of a
+failed test.
 
-This plugin is registered when a test asks for an agent for the first time, so a run without agents does not pay for it.
+This plugin is registered when a test first requests an agent, so a run without agents does not pay for it.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from rostra.testing.pointing import pointed_to
 
 MARKER: Final = "rostra"
 LINES_MAX: Final = 200
-"""Of each log that a failed test shows."""
+"""How many lines of each agent's log a failed test shows."""
 _NAME: Final = "rostra agents"
 
 Options = tuple[tuple[str, ...], str]
@@ -27,7 +28,7 @@ Options = tuple[tuple[str, ...], str]
 
 
 def run_of(config: pytest.Config) -> Run:
-    """Returns the agents of this run; there is one ``Run`` for each. Skips the test where no agent can run."""
+    """Returns the ``Run`` of this pytest session, and creates it if necessary. Skips the test on platforms where no agent can run."""
     if not RUNS_AGENTS:
         pytest.skip("an agent of rostra runs only on Linux and macOS")
     run = config.pluginmanager.get_plugin(_NAME)
@@ -39,7 +40,7 @@ def run_of(config: pytest.Config) -> Run:
 
 
 class Run:
-    """Starts and ends agents for tests."""
+    """Starts and stops agents for tests."""
 
     def __init__(self, config: pytest.Config) -> None:
         try:
@@ -51,11 +52,11 @@ class Run:
         self._is_pointed = False
         self._ahead: tuple[Options, Agent] | None = None
         self._next: Options | None = None
-        """What the next test asks for."""
+        """The options of the next test's agent, if it needs one."""
 
     @contextmanager
     def agent(self, item: pytest.Item) -> Iterator[Agent]:
-        """A new agent for one test."""
+        """Yields a new agent for one test."""
         try:
             options = options_of(item)
         except ValueError as error:
@@ -72,7 +73,7 @@ class Run:
 
     @contextmanager
     def cluster(self, servers: int, clients: int, flags: tuple[str, ...], token: str) -> Iterator[Cluster]:
-        """A new cluster for one test."""
+        """Yields a new cluster for one test."""
         cluster = Cluster(self._launcher, servers, clients, flags, token)
         with self._used(cluster.agents):
             cluster.wait_until_ready()
@@ -80,7 +81,7 @@ class Run:
 
     @contextmanager
     def first(self, agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
-        """Points the program under test to ``agent``, unless the test has another one already."""
+        """Redirects the application under test to ``agent``, unless it is already redirected to another agent of this test."""
         if self._is_pointed:
             yield
             return
@@ -116,10 +117,10 @@ class Run:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, nextitem: pytest.Item | None) -> None:
-        """Notes what the next test asks for."""
+        """Records which agent the next test needs."""
         self._next = None
         if nextitem is not None and "rostra_agent" in getattr(nextitem, "fixturenames", ()):
-            with suppress(ValueError):  # reported when the test asks for its agent
+            with suppress(ValueError):  # reported when the test requests its agent
                 self._next = options_of(nextitem)
 
     @pytest.hookimpl(wrapper=True)

@@ -1,4 +1,4 @@
-"""An instance of a service whose health the test decides."""
+"""An instance of a service whose health the test controls."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Service:
     """A registered instance. ``fail``, ``warn`` and ``recover`` return when HTTP and DNS of the agent show the change."""
 
     def __init__(self, request: Callable[..., JsonResponse], name: str, instance: str, more: Mapping[str, object]) -> None:
-        """Tests use ``Agent.add_service``."""
+        """Registers the instance. Tests use ``Agent.add_service``."""
         self.name = name
         self.id = instance
         self._request = request
@@ -58,7 +58,7 @@ class Service:
                     self.fail("flapping")
                     end.wait(pause_s)
                     self.recover()
-            except Exception as error:  # shown by the block, not lost with the thread
+            except Exception as error:  # re-raised after the block, instead of being lost with the thread
                 errors.append(error)
 
         thread = threading.Thread(target=flap, name=f"flapping {self.id}")
@@ -81,7 +81,7 @@ class Service:
             raise ValueError(f"{path}: {response.status} {response.text}")
 
     def _wait_for(self, status: str) -> None:
-        """Until the catalog has this status of the instance; an empty one: until it has no such instance."""
+        """Waits until the catalog shows this status for the instance. With an empty status, waits until the instance is gone."""
         deadline = time.monotonic() + SEEN_LIMIT_S
         index = 0
         while True:

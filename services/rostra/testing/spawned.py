@@ -49,7 +49,7 @@ class Spawner:
 
 
 def main() -> int:
-    """Runs an agent that takes orders (``faults``). The first argument is the process ID of the test run."""
+    """Runs an agent that accepts fault commands (``faults``). The first argument is the process ID of the test run."""
     disable_grpc_fork_handlers()
     from rostra.testing import faults
 
