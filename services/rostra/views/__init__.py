@@ -1,11 +1,14 @@
-"""Views of the catalog in each process, kept up to date over a stream: the read path of the roles (docs/architecture.md, "A read").
+"""In-memory copies of catalog data in each process, kept up to date over a stream: the read path of the roles (docs/architecture.md, "A
+read").
 
-In the order of the data, from the catalog to a reader:
+A *topic* is a part of the catalog that can be watched, and a *view* is the copy of one. The *hub* manages all views of a process.
+
+In data flow order, from the catalog to a reader:
 
 ``failover``       chooses the server
 ``streams``        the Watch stream and the Write stream to that server
-``subscriptions``  the topics on the Watch stream; each fills a ``view``, this process's copy of a topic
-``one_shot_view``         the result of a one-shot read, which replaces a view until the name is read again
+``subscriptions``  the topics on the Watch stream; each fills a ``view``
+``one_shot_view``  the result of a read without a subscription, which replaces a view until the name is read again
 ``barriers``       many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
 ``reads``          finds the view for a read, and holds the reads that wait
 ``access``         what each token may see and do

@@ -1,4 +1,4 @@
-"""The applied index of a state, or of views of it, with a way to wait for a higher one."""
+"""Tracks the log index that a catalog, or a copy of its data, has applied, and lets tasks wait for a higher one."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import itertools
 from typing import Final
 
 FEW: Final = 16
-"""Cancelled waits that may stay in the queue."""
+"""This many cancelled waits may always stay in the queue."""
 
 
 class AppliedIndex:
@@ -17,7 +17,7 @@ class AppliedIndex:
     def __init__(self) -> None:
         self.index = 0
         self.is_in_doubt = False
-        """Whether ``index`` may be of a log that was replaced. While it is set, new waits last until the next ``advance``."""
+        """Whether ``index`` may belong to a log that was replaced. While it is set, new waits last until the next ``advance``."""
         self._order = itertools.count()
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._gave_up = 0

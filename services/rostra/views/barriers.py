@@ -1,13 +1,14 @@
-"""Barriers: many reads share one question to the leader and are still linearizable (docs/architecture.md, "A read").
+"""Batches the read barriers of a hub, so that many linearizable reads share one round trip to the leader (docs/architecture.md, "A read").
 
-A barrier serves exactly the requests that arrived before it was sent. Requests therefore gather in a batch while the barrier of the
-previous batch is in flight. For each consistency, there is one batch in flight and one that fills.
+A *barrier* is the leader's confirmation that this process's copy of the catalog misses no write acknowledged before it. A barrier serves
+exactly the requests that arrived before it was sent. Requests therefore gather in a batch while the barrier of the previous batch is in
+flight. For each consistency, there is one batch in flight and one that fills.
 
 If a barrier fails, or its stream breaks, it is sent again, and also serves the requests that arrived meanwhile. When the oldest request has
-waited for the hold time, all requests fail. New ones then fail at once, until a leader is seen.
+waited for the hold time (the longest wait for a leader), all requests fail. New ones then fail immediately, until a leader is seen.
 
-Pure, without clock or stream: the caller passes ``now``, sends the requests that it gets, and resolves the futures. The requests of a batch
-share one.
+This module has no clock and does no I/O: the caller passes ``now``, sends the barriers that ``take`` returns, and resolves the futures. The
+requests of a batch share one future.
 """
 
 from __future__ import annotations
@@ -27,9 +28,12 @@ T = TypeVar("T")
 
 
 class Barrier(msgspec.Struct, frozen=True):
-    """Proof of freshness: the server behind the stream had applied ``index``. Every write that was acknowledged before ``sent_at`` has at
-    most that index. ``sent_at`` and ``reached_at`` are positions: numbers that give the order of events on the hub's streams, and nothing
-    else."""
+    """Proof of freshness: the server had applied ``index``, and no write that was acknowledged before the barrier was sent has a higher
+    index.
+
+    ``sent_at`` and ``reached_at`` are the sequence numbers of the request and of its response. They are not times: they only order the
+    events on the hub's streams.
+    """
 
     consistency: Consistency
     index: int
@@ -46,17 +50,20 @@ class Batch(msgspec.Struct, Generic[T]):
 
 
 class _Lane(msgspec.Struct, Generic[T]):
-    """The batches of one consistency. ``number`` is that of the barrier in flight; 0: none. Only the last batch in ``waiting`` can still
-    fill."""
+    """The batches of one consistency."""
 
     consistency: Consistency
     back_off: BackOff
     waiting: list[Batch[T]] = msgspec.field(default_factory=list)
+    """The batches whose barrier has not been sent yet. Only the last one can still accept requests."""
     filling: Batch[T] | None = None
+    """The batch that new requests join."""
     in_flight: list[Batch[T]] = msgspec.field(default_factory=list)
     number: int = 0
+    """The number of the barrier in flight, or 0 if there is none."""
     sent_at: int = 0
     asked_at: float = 0.0
+    """The time at which that barrier was sent."""
     retry_at: float = 0.0
 
     def close_batch(self) -> None:
@@ -67,7 +74,7 @@ class _Lane(msgspec.Struct, Generic[T]):
 
 
 class Barriers(Generic[T]):
-    """The barriers of a hub. ``positions`` is shared with the hub's subscriptions."""
+    """The barriers of a hub. ``positions`` yields the sequence numbers of events, and is shared with the hub's subscriptions."""
 
     def __init__(self, positions: Iterator[int], rng: random.Random, hold_s: float, new_future: Callable[[], T]) -> None:
         self._positions = positions
@@ -93,7 +100,8 @@ class Barriers(Generic[T]):
         return self._lanes[consistency].number != 0
 
     def take(self, now: float) -> tuple[BarrierRequest, int] | None:
-        """Closes a batch, if one is due. Returns the barrier, which the caller sends at once, and the number of requests that it serves."""
+        """Closes a batch, if one is due. Returns the barrier, which the caller sends immediately, and the number of requests that it
+        serves."""
         for lane in self._lanes.values():
             if lane.waiting and not lane.number and lane.retry_at <= now:
                 lane.close_batch()
@@ -105,8 +113,11 @@ class Barriers(Generic[T]):
         return None
 
     def at_once(self, consistency: Consistency, ask: Callable[[Consistency], int]) -> Barrier | None:
-        """Returns a barrier for requests that arrived before this call. ``ask`` is called at once and returns the index that the server has
-        reached, or 0 if the server has to ask others first. In that case this method returns None; call ``join`` then."""
+        """Returns a barrier for requests that have already arrived, without sending a message.
+
+        ``ask`` is called synchronously. It returns the index that the server has reached, or 0 if the server must contact other servers
+        first. In that case this method returns None, and the caller must use ``join``.
+        """
         sent_at = next(self._positions)
         index = ask(consistency)
         if not index:
@@ -115,7 +126,7 @@ class Barriers(Generic[T]):
         return Barrier(consistency, index, sent_at, next(self._positions))
 
     def reached(self, number: int, index: int) -> tuple[Barrier, list[T]] | None:
-        """Takes the response to a barrier. Returns the proof and the futures that it resolves; None if the barrier was given up before."""
+        """Handles the response to a barrier. Returns the proof and the futures that it resolves, or None if the barrier was abandoned."""
         self.leaderless = False
         lane = self._find(number)
         if lane is None:
@@ -127,7 +138,7 @@ class Barriers(Generic[T]):
         return barrier, futures
 
     def failed(self, number: int, now: float) -> float:
-        """Takes the failure of a barrier, which will be sent again. Returns the delay in seconds."""
+        """Handles the failure of a barrier, which will be sent again. Returns the delay in seconds."""
         lane = self._find(number)
         if lane is None:
             return 0.0
@@ -137,7 +148,7 @@ class Barriers(Generic[T]):
         return delay_s
 
     def lost(self) -> None:
-        """Takes the loss of the stream. Barriers in flight are sent again on the next stream."""
+        """Requeues the barriers in flight, so that they are sent again on the next stream."""
         for lane in self._lanes.values():
             lane.take_back()
             lane.retry_at = 0.0

@@ -1,25 +1,33 @@
-"""The hub: the views of the catalog in this process, shared by all its roles (docs/architecture.md, "A read").
+"""The hub: keeps this process's copies of catalog data, and serves the reads and writes of all its roles (docs/architecture.md, "A read").
+
+Terms
+-----
+- A *topic* is a part of the catalog that can be watched, such as one service. A *view* is this process's copy of a topic. A subscribed
+  topic is *live* once its view has caught up and receives every change.
+- A *barrier* is the leader's confirmation that the views miss no acknowledged write. Every read that is not stale needs such a proof.
+- A *one-shot read* fetches one service or node without subscribing to it. Its response is cached, and is served during an outage.
+- The *hold time* is how long a request waits for a leader.
+- The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0).
 
 How to use it
 -------------
+The agent creates one ``Hub`` for each process, runs ``await hub.run()`` in its task group, and passes the hub to the roles. They use it
+through the interfaces ``Reader``, ``BarrierReader`` and ``Writer``, whose methods are documented in ``rostra.views.reader``. ``run`` does
+not fail if there is no catalog: it searches for one until cancelled. Call all methods from the event loop of the process.
 
-The composition creates one ``Hub`` for each process, runs ``await hub.run()`` in its task group, and passes the hub to the roles. They use
-it through the interfaces ``Reader``, ``BarrierReader`` and ``Writer`` (``rostra.views.reader``). ``run`` does not fail if there is
-no catalog: it looks for one until cancelled. Call all methods from the event loop of the process.
-
-- ``peek`` is the fast path for stale reads: synchronous, no task, and no allocation except the ``Reading``. If the hub does not have a
-  topic, it returns None; ``read`` gets it. The first reads of one service or node are questions to the server, or direct calls to a catalog
-  in this process. All other reads subscribe to their topics.
-- ``ask`` is such a question without a task. It carries its consistency, so it needs no barrier. The first response about a name is not a
-  view yet (``rostra.views.one_shot_view``).
-- ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that answer many
-  default reads in one callback. ``barrier_at_once`` is the short way if the leader is on this host.
-- ``wait`` calls ``changed`` at first and after each change of the views. It uses no barrier. A blocking query that times out gets fresh
-  data from ``read``.
+- ``peek`` is the fast path for stale reads: synchronous, no task, and no allocation except the ``Reading``. It returns None if the hub does
+  not have a topic; ``read`` then fetches it. The first reads of one service or node are one-shot reads, or direct calls to a catalog in
+  this process. All other reads subscribe to their topics.
+- ``Hub.ask`` starts a one-shot read with a callback instead of a task. The request carries its consistency, so it needs no separate
+  barrier. The first response for a name is not a full view yet (``rostra.views.one_shot_view``).
+- ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that serve many
+  default reads in one callback. ``barrier_at_once`` is a shortcut if the leader is on this host.
+- ``wait`` calls ``changed`` once initially and after each change of the views. It uses no barrier. A blocking query that times out gets
+  fresh data from ``read``.
 - ``write`` returns when the views of this process show the write, or a second after it was applied.
 
-Views are live and shared. Use a ``Reading`` before the next await, and do not modify it. Do not keep views: the hub stops updating a
-view when it releases the topic (after ten idle minutes, or if more topics than the limit are in use).
+Views are shared and change in place. Use a ``Reading`` before the next await, and do not modify it. Do not keep views: the hub stops
+updating a view when it releases the topic (after ten idle minutes, or if more topics than the limit are in use).
 """
 
 from __future__ import annotations
@@ -75,17 +83,18 @@ from rostra.views.view import View
 FIRST_SNAPSHOT_S: Final = 1.0
 """How long a stale read waits for a topic that the hub has never had."""
 ASK_S: Final = 2.5
-"""How long it waits for a service or node. That is time enough to try two other servers."""
+"""How long a stale read waits for one service or node. That is enough time to try two other servers."""
 RECALL_S: Final = (1.5, 0.5)
-"""After this time it takes a kept response, if the other servers were tried: with a server, which may be busy, and since its loss."""
+"""How long a stale read waits before it falls back to a cached response, provided that the other servers were tried. The first value
+applies while the hub has a server, which may only be busy. The second is counted from the loss of the server."""
 MAX_IN_LINE_S: Final = 60.0
-"""How much longer than the hold time a read of keys or sessions may wait behind the subscriptions of others."""
+"""How much longer than the hold time a read of keys or sessions may be queued behind other subscriptions."""
 
 CATCH_UP_S: Final = 1.0
 """How long an applied write waits until the views of this process show it. A busy machine needs a part of this time; views without a server
 need all of it."""
 NEAR_TURNS: Final = 20
-"""Turns of the event loop in which a message of a catalog in this process arrives. The next one may come only after a second."""
+"""Event loop iterations within which a message from an in-process catalog arrives. The next message may take a second."""
 WORD_S: Final = 0.050
 """How long an applied write waits for the next messages of the Watch stream, which usually bring the views far enough. After that, it sends
 a barrier."""
@@ -94,13 +103,19 @@ Limit = contextlib.AbstractAsyncContextManager[object]
 
 
 class Hub:
-    """Implements ``BarrierReader`` and ``Writer``. ``role`` is its name in the Hello to catalogs. If ``datacenter`` is another one, they
-    forward the streams there. ``near`` takes the writes, and ``near_topics`` the reads of names, if the catalog is in this process.
-    ``callers`` knows who may see which topics.
-    Without ``down_policy``, this process has no ``acl`` block. ``report_only``: it has one, but fits a catalog without.
-    ``expects_tokens``: access control counts as on until a catalog says otherwise. ``translate`` changes each entry before a view gets
-    it. With the ``hint`` of consensus, barriers are reused while its read index stands still. ``home`` is the upstream to use whenever
-    it works."""
+    """The views of one process, and its write path to the catalog. Implements ``BarrierReader`` and ``Writer``.
+
+    - ``upstreams`` lists the catalogs that the hub may connect to. ``home`` is the one to use whenever it works.
+    - ``role`` is the hub's name in the Hello message that opens each stream.
+    - ``datacenter`` names a remote datacenter, to which the catalogs then forward the streams.
+    - ``near`` and ``near_topics`` are direct interfaces to a catalog in this process: for writes, and for reads of one service or node.
+    - ``down_policy`` is None if this process has no ``acl`` block. With ``report_only``, it has one, but also accepts a catalog without
+      access control. With ``expects_tokens``, access control counts as on until a catalog says otherwise.
+    - ``translate`` rewrites each entry before a view stores it.
+    - ``hint`` reads the read index that consensus publishes on this host. A barrier is reused while that index is unchanged.
+
+    The attribute ``callers`` knows which token may see which topics.
+    """
 
     def __init__(
         self,
@@ -127,10 +142,10 @@ class Hub:
             return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
 
         self.hold_s = hold_s
-        if down_policy is DownPolicy.DENY:  # permissions must end as soon as the server is lost
+        if down_policy is DownPolicy.DENY:  # permissions must be revoked as soon as the server is lost
             limits = replace(limits, idle_after_s=math.inf)
         self.home = None if home is None else Home(home)
-        if home is not None:  # in a large cluster, rarer reports would hide a hung catalog for more than 10 s
+        if home is not None:  # in a large cluster, rarer heartbeats would hide a hung catalog for more than 10 s
             limits = replace(limits, idle_report_s=IDLE_REPORT_S)
         self._limits = limits
         self._near = near
@@ -156,7 +171,7 @@ class Hub:
         self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.asked_at)
         self._questions = Questions(self._watch_driver, self._reading_of, self._go_on)
         self._written = 0
-        """The highest index of a write of this process."""
+        """The highest log index of any write made by this process."""
         if not datacenter:
             self._watch_driver.check_cluster = lambda upstream, cluster_id: upstream.check_cluster(cluster_id)
             LIVE_TOPICS.set_function(lambda: self._subscriptions.live_count)
@@ -178,7 +193,7 @@ class Hub:
             self._waiting_readers.refuse(NotReady("the views have stopped"))
 
     def follow_datacenters(self, take: Callable[[Sequence[Datacenter] | None], None]) -> None:
-        """Calls ``take`` with ``WatchStream.datacenters`` at each report. The list is the same object until it changes."""
+        """Calls ``take`` with ``WatchStream.datacenters`` at each heartbeat of the server. The list is the same object until it changes."""
         self._watch_driver.on_datacenters = take
 
     def _drop_views(self) -> None:
@@ -187,17 +202,17 @@ class Hub:
 
     @cached_property
     def _loop(self) -> asyncio.AbstractEventLoop:
-        """Kept, because Python 3.11 makes a system call to find it."""
+        """The event loop. Cached, because Python 3.11 makes a system call to find it."""
         return asyncio.get_running_loop()
 
     @property
     def ready(self) -> bool:
-        """Whether a catalog has answered."""
+        """Whether a catalog has responded."""
         return self._watch_driver.ready
 
     @property
     def is_wired(self) -> bool:
-        """Whether a configured or discovered catalog has answered. A fallback does not count, because it would hide a wrong address."""
+        """Whether a configured or discovered catalog has responded. A fallback does not count, because it would hide a wrong address."""
         return self.ready and (self.home is None or self.home.has_answered)
 
     @property
@@ -207,7 +222,7 @@ class Hub:
 
     @property
     def has_old_server(self) -> bool:
-        """Whether the last catalog was of a version before 0.6."""
+        """Whether the last catalog runs a version before 0.6."""
         return self.ready and not self._subscriptions.fresh_responses
 
     @property
@@ -238,7 +253,7 @@ class Hub:
 
     @property
     def connection(self) -> Connection | None:
-        """The server that other calls should ask; None if there is none."""
+        """The connection to the current server, which all other calls should use too; None if there is none."""
         return self._failover_driver.connection
 
     async def connected(self) -> Connection:
@@ -257,7 +272,7 @@ class Hub:
         return self._watch_driver.no_leader_error()
 
     def lag(self) -> Lag | None:
-        """Since when no server has confirmed that the views are up to date; None if the last confirmation still counts."""
+        """Returns since when no server has confirmed that the views are up to date, or None if the last confirmation is still valid."""
         since = self._watch_driver.fresh_until
         if self._loop.time() <= since:
             return None
@@ -284,7 +299,7 @@ class Hub:
         return self._watch_driver.barrier(consistency)
 
     def read_hint(self) -> object:
-        """Returns a value that changes with each commit and each leader, or None."""
+        """Returns a value that changes with each commit and each change of leader, or None if consensus publishes none on this host."""
         return self._watch_driver.read_hint()
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
@@ -317,24 +332,28 @@ class Hub:
         return None if reading is None else reading.views[0]
 
     def _find(self, topic: Topic, now: float) -> Found:
-        """Finds the view of a topic, and has its subscription sent if that is new."""
+        """Returns the view of a topic and its subscription. Wakes the sender if the subscription is new."""
         found = self._resolver.find(topic, now)
         if self._subscriptions.has_requests:
             self._watch_driver.wake()
         return found
 
     def _lacks_write(self, source: TopicSubscription, now: float) -> bool:
-        """Writes do not wait for a topic that gets a new snapshot. So stale reads of that topic wait instead, and as long."""
+        """Whether the topic is reloading its snapshot, and may not show the last write of this process yet.
+
+        A write does not wait for such a topic. Stale reads of the topic wait instead, for at most the same time.
+        """
         return source.reloads_at is not None and self._written > source.view.index and now < source.reloads_at + CATCH_UP_S
 
     def _reading(self, views: tuple[View, ...], barrier: Barrier | None) -> Reading:
         return Reading(views, self._watch_driver.contact, barrier.consistency if barrier else Consistency.STALE)
 
     def _name_in(self, topics: Sequence[Topic]) -> Topic | None:
-        """Returns the topic for a question, if the read is about one service or node."""
+        """Returns the topic for a one-shot read if ``topics`` is a single service or node, otherwise None."""
         return self._resolver.name_of(topics[0]) if len(topics) == 1 else None
 
     def _peek_near(self, name: Topic, barrier: Barrier | None, now: float) -> Reading | None:
+        """Reads one service or node directly from the catalog in this process. Returns None if the stream must be used instead."""
         subscriptions = self._subscriptions
         if self._near_topics is None or not self._watch_driver.is_near or subscriptions.history.awaited:
             return None
@@ -362,13 +381,14 @@ class Hub:
                 self._find(name, self._loop.time())
 
     def _can_ask(self, name: Topic, now: float) -> bool:
+        """Whether a one-shot read is possible and needed: the hub has a server that does not lag, and no loaded view of the topic."""
         if not self._watch_driver.upstream or self._subscriptions.history.awaited or self._questions.is_stopped:
             return False
         return (found := self._subscriptions.get(name, now)) is None or not found.loaded
 
     @property
     def _needs_no_barrier(self) -> bool:
-        """Whether a question carries its consistency. Beside the catalog, a barrier and a direct call cost less."""
+        """Whether a one-shot read can carry its consistency. With an in-process catalog, a barrier and a direct call cost less."""
         return self._watch_driver.answers_fresh and not self._reads_near
 
     @property
@@ -383,6 +403,7 @@ class Hub:
         self._questions.add(Question(asked, consistency, barrier, tell, since, began, timeout_s))
 
     def _ask_after(self, name: Topic, tell: Tell, began: float, reached: asyncio.Future[Barrier]) -> None:
+        """Continues a one-shot read when its barrier is done, and passes the result or the error to ``tell``."""
         try:
             barrier = reached.result()
             if (reading := self.peek((name,), barrier)) is None:
@@ -394,6 +415,7 @@ class Hub:
             tell(reading)
 
     def _reading_of(self, question: Question) -> Reading | None:
+        """Returns the result of a one-shot read, or None if no response that is fresh enough has arrived."""
         asked, barrier, consistency = question.asked, question.barrier, question.consistency
         if barrier is not None or consistency is Consistency.STALE:
             return self._answer_since(question.since, asked, barrier) or self.peek((asked.topic,), barrier)
@@ -403,7 +425,7 @@ class Hub:
         return Reading((asked.view,), self._watch_driver.contact, consistency)
 
     async def _go_on(self, question: Question) -> Reading:
-        """The rest of ``read`` for a question that is late, or whose response is not fresh enough."""
+        """Completes a one-shot read whose response is late or not fresh enough, with the timeouts and fallbacks of ``read``."""
         topics, barrier, consistency = (question.asked.topic,), question.barrier, question.consistency
         if reading := self._reading_of(question):
             return reading
@@ -412,7 +434,7 @@ class Hub:
         deadline = question.began + question.timeout_s
         if barrier is not None:
             return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier, question)
-        reached = self.barrier(consistency)  # it tells a server that is far away from one that is silent or has no leader
+        reached = self.barrier(consistency)  # distinguishes a distant server from one that is silent or has no leader
         if self._subscriptions.is_open(question.asked):
             coming = self._watch_driver.coming(question.asked)
             try:
@@ -430,7 +452,7 @@ class Hub:
         return self.peek(topics, barrier) or await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier)
 
     async def _read_name(self, topics: Sequence[Topic], consistency: Consistency, timeout_s: float) -> Reading | None:
-        """Returns the response to a question that carries its consistency; None if the read needs a barrier."""
+        """Returns the response to a one-shot read that carries its consistency, or None if the read needs a barrier."""
         name, now = self._name_in(topics), self._loop.time()
         if name is None or timeout_s < 2 * LATE_S or not (self._needs_no_barrier and self._can_ask(name, now)):
             return None
@@ -468,6 +490,7 @@ class Hub:
         return index
 
     async def show(self, index: int) -> None:
+        """Waits briefly until the views show the write with this log index."""
         if self._watch_driver.is_near:
             for _ in range(NEAR_TURNS):
                 await asyncio.sleep(0)
@@ -479,6 +502,7 @@ class Hub:
         await self.caught_up(index, timeout_s=CATCH_UP_S)
 
     def shows(self, index: int) -> bool:
+        """Whether the views show the write with this log index. Also records the index as a write of this process."""
         self._written = max(self._written, index)
         driver = self._watch_driver
         if driver.applied.index < index:
@@ -486,6 +510,7 @@ class Hub:
         return driver.applied.index >= index
 
     async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> int:
+        """Writes directly to an in-process catalog if possible, otherwise over the Write stream."""
         deadline = self._loop.time() + timeout_s
         if self._near is not None and not self.callers.refusal:
             try:
@@ -495,19 +520,23 @@ class Hub:
         return await self._write_driver.write(prepare_write(command, request_id), deadline - self._loop.time())
 
     async def caught_up(self, index: int, *, timeout_s: float) -> bool:
-        """Uses a barrier, shared with other reads, because an index alone does not say which topics a write changed. A catalog in this
-        process has usually applied the write already; then no barrier is needed."""
+        """Waits until the views have reached ``index``, and returns whether they did in time.
+
+        It uses a barrier, shared with other reads, because an index alone does not say which topics a write changed. A catalog in this
+        process has usually applied the write already; then no barrier is needed.
+        """
         if not self.shows(index):
             try:
                 async with asyncio.timeout(timeout_s):
                     while self._watch_driver.applied.index < index:
                         if (await asyncio.shield(self.barrier(Consistency.DEFAULT))).index < index:
-                            return False  # the index is of another log, as after an ACL write that went to the primary datacenter
+                            return False  # the index belongs to another log, as after an ACL write that went to the primary datacenter
             except (TimeoutError, RostraError):
                 return False
         return True
 
     def _find_views(self, topics: Sequence[Topic]) -> tuple[Reading | None, Sequence[TopicSubscription]]:
+        """Returns the reading for these topics (None unless all are loaded), and the subscriptions behind it."""
         now = self._loop.time()
         found = [self._find(topic, now) for topic in topics]
         sources = [source for _, source in found]
@@ -522,6 +551,7 @@ class Hub:
         return self._subscriptions.holds(subscription) and not subscription.is_question
 
     async def _first(self, topics: Sequence[Topic], timeout_s: float | None, question: Question | None = None) -> Reading:
+        """Serves a stale read that ``peek`` could not serve, by waiting for the first snapshot or for a one-shot response."""
         longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
         if reading := await self._reloaded(topics, self._loop.time() + longest_s):
             return reading
@@ -533,7 +563,7 @@ class Hub:
         limit = self._hold(topics, deadline) if timeout_s is None else asyncio.timeout_at(deadline)
         with Pins() as pins:
             try:
-                async with limit:  # only this way tells if the server refuses a topic
+                async with limit:  # only this wait raises the error if the server refuses a topic
                     await self._live([topic for topic in topics if not self.subscription(topic).loaded], pins)
             except TimeoutError:
                 if any(source.parts is not None and not source.loaded for source in pins):
@@ -541,12 +571,12 @@ class Hub:
         return await self.wait(topics, lambda _: True, timeout_s=max(0.0, deadline - self._loop.time()))
 
     def _hold(self, topics: Sequence[Topic], deadline: float) -> Limit:
-        """The time limit of a read whose caller has set none."""
+        """Returns the time limit for a read whose caller has set none."""
         is_in_line = any(topic.kind in KEYS_AND_SESSIONS for topic in topics)
         return timeout_in_steps(self._steps_in_line(deadline)) if is_in_line else asyncio.timeout_at(deadline)
 
     def _steps_in_line(self, deadline: float) -> Iterator[float]:
-        """The time until the deadline, and more while the read may wait for its turn in a line of subscriptions that moves."""
+        """Yields the time until the deadline, and then extensions for as long as the queue of key subscriptions makes progress."""
         clock, passed = self._loop.time, self._subscriptions.keys_passed
         yield deadline - clock()
         while self._subscriptions.keys_passed > passed and clock() < deadline + MAX_IN_LINE_S:
@@ -554,7 +584,8 @@ class Hub:
             yield self.hold_s
 
     async def _reloaded(self, topics: Sequence[Topic], deadline: float) -> Reading | None:
-        """Waits for topics that may lack a write of this process. Returns None if there are none, or if others are missing."""
+        """Waits for the topics that may lack a write of this process, and returns the reading. Returns None if there are no such topics, or
+        if other topics are missing."""
         now = self._loop.time()
         sources = (self._subscriptions.get(self._resolver.name_of(topic) or topic, now) for topic in topics)
         behind = [source for source in sources if source is not None and self._lacks_write(source, now)]
@@ -570,7 +601,8 @@ class Hub:
     async def _fresh(
         self, topics: Sequence[Topic], consistency: Consistency, limit: Limit, barrier: Barrier | None, question: Question | None = None
     ) -> Reading:
-        """Waits alternately for the topics to be live and for a barrier, until one barrier covers all topics."""
+        """Serves a default or consistent read: waits alternately for the topics to be live and for a barrier, until one barrier covers all
+        topics."""
         with Pins() as pins:
             try:
                 async with limit:
@@ -591,8 +623,10 @@ class Hub:
                 raise self._watch_driver.no_leader_error() from None
 
     async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins, question: Question | None) -> Reading | None:
-        """Returns the response to a question that is sent after this call. Returns None if the topic is subscribed instead, and live, or if
-        the barrier is of another stream. A ``question`` that is still open is not sent again."""
+        """Sends a one-shot read and returns its response. If ``question`` is still pending, waits for it instead of sending another.
+
+        Returns None if the topic was subscribed instead and is now live, or if the barrier belongs to another stream.
+        """
         subscriptions = self._subscriptions
         if question is not None and subscriptions.is_open(question.asked):
             since, asked = question.since, pins.add(question.asked)
@@ -608,27 +642,28 @@ class Hub:
         return self._answer_since(since, asked, barrier)
 
     def _answer_since(self, since: int, asked: TopicSubscription, barrier: Barrier | None) -> Reading | None:
+        """Returns the one-shot response if its request was sent after the sequence number ``since``, otherwise None."""
         is_fresh = asked.answered_at > since and (barrier is None or self._subscriptions.is_of_stream(barrier))
         return self._reading((asked.view,), barrier) if is_fresh else None
 
     async def _ask_or_recall(self, name: Topic, timeout_s: float | None, question: Question | None) -> Reading | None:
-        """``_ask`` for a stale read. If no server answers, returns the kept view, or raises ``NotReady``."""
+        """Serves a stale read of one service or node. If no server responds, returns the cached response, or raises ``NotReady``."""
         loop, driver = self._loop, self._failover_driver
         began = loop.time() if question is None else question.began
         end = began + (ASK_S if timeout_s is None else min(ASK_S, timeout_s))
 
         def is_exhausted() -> bool:
-            """Whether no other server would answer. If this one lags, the hub has found none that lags less."""
+            """Whether no other server would respond. If the current one lags, the hub has found none that lags less."""
             lags = bool(self.upstream and self._subscriptions.history.awaited)
             return driver.failover.is_exhausted and (lags or not driver.failover.has_choice)
 
         def left_s() -> float:
-            """How long it is still worth waiting. A kept response may be outdated, so it comes only after the other servers were tried."""
+            """Returns how long it is still worth waiting. A cached response may be outdated, so the other servers are tried first."""
             is_served = self.upstream and not self._subscriptions.history.awaited
             if not is_exhausted() or (is_served and (driver.failover.attempts or not self._recall(name))):
                 return end - loop.time()
             longest_s = RECALL_S[not is_served] if self._recall(name) else FIRST_SNAPSHOT_S
-            # A server that has just been chosen gets its time too, although it knows no leader.
+            # A newly chosen server also gets the full wait, even if it knows no leader.
             return min(end, max(min(began, driver.lost_at or began), driver.failover.moved_at) + longest_s) - loop.time()
 
         def steps_s() -> Iterator[float]:
@@ -642,13 +677,13 @@ class Hub:
                     reading = await self._ask(name, None, pins, question) or self.peek((name,))
                     if reading or not self._subscriptions.history.awaited:
                         return reading
-                    is_answered = True  # by a server that lags, whose response is a kept view
+                    is_answered = True  # from a lagging server, whose response only counts as a cached one
         if (is_answered or is_exhausted()) and (reading := self._recall(name)):
             return reading
         raise NotReady("no catalog has answered yet")
 
     def _recall(self, name: Topic) -> Reading | None:
-        """Returns the kept view, with its age. An empty one counts as unknown, because the name may exist by now."""
+        """Returns the cached response with its age, or None. An empty response is not served, because the name may exist by now."""
         kept = self._subscriptions.kept(name)
         valid_at = None if kept is None else self._subscriptions.confirmations.valid_at(kept)
         if kept is None or valid_at is None or not len(kept.view) or not self._may_still_see(kept):
@@ -660,7 +695,11 @@ class Hub:
         return Reading((kept.view,), contact, Consistency.STALE)
 
     def _may_still_see(self, kept: TopicSubscription) -> bool:
-        """Only the topics of the anonymous token keep their name when its permissions change."""
+        """Whether the reader's permissions still match the cached response.
+
+        Only the anonymous token needs this check. The topics of other tokens include a name for their permissions (the visible set), so
+        they become different topics when the permissions change.
+        """
         if kept.topic.visible_set or not self.callers.is_on:
             return True
         permissions = self.callers.permissions_now("")
@@ -668,13 +707,14 @@ class Hub:
         return seen == kept.visible_set or (not kept.view.hides and seen == unrestricted().visible_set(Resource.NODE, Resource.SERVICE))
 
     async def _live(self, topics: Sequence[Topic], pins: Pins) -> None:
-        """Waits until all topics are live. The topics are pinned: if reads ask for more
-        topics than the hub may have, they would otherwise evict each other's topics forever."""
+        """Waits until all topics are live, and pins them so that they are not released. Otherwise, reads that need more topics than the
+        limit allows would evict each other's topics forever."""
         for topic in topics:
             while pins.add(source := self.subscription(topic)).live_at is None:
                 await self._watch_driver.live(source)
 
     async def _sweep(self) -> None:
+        """Periodically releases idle topics. Before an idle node list is released, caches the nodes that were looked up in it."""
         while True:
             await asyncio.sleep(self._limits.idle_s / 8)
             self._node_names.sweep(self._loop.time())
@@ -685,7 +725,7 @@ class Hub:
                     break
 
     async def _keep_node(self, node: Topic) -> bool:
-        """Fetches a node that its list has answered, for use in an outage. Returns False if the next sweep has to try again."""
+        """Caches a node that was served from the node list, for use in an outage. Returns False if the next sweep must try again."""
         try:
             if self._subscriptions.kept(node) is None:
                 await self.read((node,), Consistency.STALE)

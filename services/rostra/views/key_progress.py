@@ -1,4 +1,4 @@
-"""The timing of progress messages in ``WatchKeys``."""
+"""Decides when a ``WatchKeys`` stream sends a progress message, which shows an idle client that it has missed no change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The limits of a hub, with defaults and their reasons."""
+"""The timeouts and size limits of a hub, with their defaults and reasons.
+
+The hub keeps this process's copies (views) of parts of the catalog (topics), and receives their changes from one server.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ REFUSED_S: Final = 10.0
 
 
 class HubLimits(Struct, frozen=True):
-    """Durations in seconds."""
+    """The limits of one hub. Durations are in seconds."""
 
     timeout_s: float = 0.5
     """How long a server may be silent while a request waits, before the hub tries another. Twice as long if none waits."""
@@ -23,7 +26,7 @@ class HubLimits(Struct, frozen=True):
     """A hub that no request has used for this time is idle."""
 
     idle_report_s: float = 10.0
-    """Longest time between two reports that an idle hub accepts. After a longer time gRPC would send a ping instead."""
+    """Longest interval between two server heartbeats that an idle hub accepts. After a longer time gRPC would send a ping instead."""
 
     rebalance_s: float = 10.0
     """Processes move to a new server, or to a new leader, within this time."""
@@ -33,7 +36,8 @@ class HubLimits(Struct, frozen=True):
     hop less. Each of them may have a barrier and a batch of writes in flight, which cost the leader 0.1 ms of CPU time each."""
 
     max_topics: int = 4096
-    """Maximum number of topics of discovery that nobody waits for, and of other such topics. The least recently used are released."""
+    """Maximum number of service discovery topics that no read waits for. The same limit applies separately to all other such topics. The
+    least recently used are released."""
 
     idle_s: float = 600.0
     """A topic is released if it is not read for this time."""
@@ -43,7 +47,7 @@ class HubLimits(Struct, frozen=True):
     ``Busy``. Idle ones are released to make room, the least recently used first."""
 
     kept_bytes: int = 64 * 1024 * 1024
-    """Memory for the last answers about services and nodes that are not subscribed. They serve while no server does."""
+    """Memory for cached responses about services and nodes that are not subscribed. They are served while no server responds."""
 
     max_pending_writes: int = 4096
     """Maximum number of pending writes. A further one is refused with ``Busy``."""

@@ -1,6 +1,7 @@
-"""The views of a linked cluster (docs/design/links.md#routing-views-and-failover).
+"""The hub that reads from a linked cluster (docs/design/links.md#routing-views-and-failover).
 
-This cluster decides whether a token may use the link. The link's policies at the provider decide what it sees.
+A *link* gives this cluster read-only access to another, independent cluster: the *provider*. This cluster decides whether a token may use
+the link. The link's policies at the provider decide what the token sees.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ log = logging.getLogger("rostra.views")
 
 
 class LinkHub(Hub):
-    """A read-only hub that can be closed. ``own_hub`` is that of this datacenter, whose down policy also applies to the link."""
+    """A read-only hub that can be closed. ``own_hub`` is the hub of this datacenter, whose ACL down policy also applies to the link."""
 
     callers: LinkCallers
 
@@ -46,7 +47,7 @@ class LinkHub(Hub):
         return self._closed.is_set()
 
     def close(self, reason: str) -> None:
-        """Ends all permissions and reads. ``reason`` completes the sentence "link NAME ..."."""
+        """Revokes all permissions and fails all reads. ``reason`` completes the sentence "link NAME ..."."""
         self._closed.set()
         self.callers.close(reason)
 
@@ -60,7 +61,7 @@ class LinkHub(Hub):
         self._drop_views()
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
-        """A link has no public topics. So a read that needs no token in this datacenter acts for the token of the current task."""
+        """Reads with the token of the current task, even if the same read would need no token locally: a link has no public topics."""
         if not all(topic.visible_set for topic in topics):
             topics = (await self.callers.permissions(TOKEN.get())).see(topics)
         return await super().read(topics, consistency, timeout_s=timeout_s)
@@ -80,7 +81,8 @@ class LinkHub(Hub):
 
 
 class LinkCallers(Callers):
-    """Rights on a link last only as long as the token's permissions at ``home``. So they also end while the provider is unreachable."""
+    """The permissions of tokens on a link. They last only as long as the token's permissions in ``home``, the hub of this datacenter. So
+    they are revoked even while the provider is unreachable."""
 
     def __init__(self, tokens: Tokens, name: str, home: Hub) -> None:
         super().__init__(tokens, name, DownPolicy.KEEP)

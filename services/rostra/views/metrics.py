@@ -1,4 +1,4 @@
-"""Metrics of the hub. A process has one hub, so they have no label for it."""
+"""Metrics of the hub, which keeps this process's copies (views) of catalog data. A process has one hub, so they have no label for it."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def count_request(outcome: object = None) -> None:
 
 
 class BarrierTally:
-    """Counts the barriers of one consistency, and the reads that they served. Every read updates the counts, so they are plain numbers;
-    ``show`` adds them to the metrics from time to time."""
+    """Counts the read barriers of one consistency, and the reads that they served. Every read updates the counts, so they are plain
+    numbers; ``show`` adds them to the metrics periodically."""
 
     __slots__ = ("_consistency", "barriers", "reads", "saved_reads")
 

@@ -1,4 +1,8 @@
-"""The first response about a service or node. Most names that are read once are not read again soon, so it is only a list of entries."""
+"""A lightweight view for the first response about a service or node.
+
+A view is this process's copy of a part of the catalog. Most names that are read once are not read again soon, so the first response is only
+a list of entries, without the indexes and caches of a full ``View``.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +19,17 @@ T = TypeVar("T")
 
 
 def answer_size(entries: Sequence[Entry], packed_bytes: int = 0) -> int:
-    """Estimates the memory of a response without visiting its records, as ``weight`` would. ``packed_bytes`` is their size in the message;
-    0: they are those of the catalog in this process."""
+    """Estimates the memory of a response without visiting its records, which ``weight`` does. ``packed_bytes`` is their size in the
+    message, or 0 if they are shared with the catalog in this process."""
     return RECORD_BYTES * len(entries) + 4 * packed_bytes
 
 
 class OneShotView(View):
-    """Is read like a view, but never changes, and caches nothing. ``entries`` are in order of key. Without a ``history``, it stands
-    for a response that has not arrived. ``renders`` counts how often readers have rendered it."""
+    """A response that can be read like a view, but never changes and caches nothing.
+
+    ``entries`` are sorted by key. With an empty ``history`` (the name of the log), it is a placeholder for a response that has not arrived.
+    ``renders`` counts how often readers have rendered it.
+    """
 
     __slots__ = ("_entries", "_size", "renders")
 
@@ -39,7 +46,7 @@ class OneShotView(View):
         self._size = size
 
     def to_view(self) -> View:
-        """Returns a view with the same entries and version, so that all that was made of this answer stays valid."""
+        """Returns a full view with the same entries and version, so that everything derived from this response stays valid."""
         view = View(self.topic)
         if self.history:
             view.load(self.history, self.index, self._entries)
@@ -95,4 +102,4 @@ class OneShotView(View):
         return lambda: None
 
     def announce(self) -> None:
-        """Does nothing: a reader that waits for changes gets a view."""
+        """Does nothing: a reader that waits for changes gets a full view."""

@@ -1,4 +1,5 @@
-"""Keeps the views of all nodes and services, so that their names resolve without a catalog (docs/design/dns.md#preloading)."""
+"""Keeps in-memory copies (views) of all nodes and services, so that DNS can resolve their names while no catalog is reachable
+(docs/design/dns.md#preloading)."""
 
 from __future__ import annotations
 
@@ -29,14 +30,17 @@ INTERVAL_S: Final = 1.0
 """A burst of registrations costs one pass over the service list in this time, instead of one for each."""
 FIRST_INTERVAL_S: Final = 0.1
 RETRY_S: Final = 600.0
-"""How long a view stays out after the hub has released it for lack of memory. Otherwise it would be loaded again and again."""
+"""How long a view is not reloaded after the hub has released it for lack of memory. Otherwise it would be loaded again and again."""
 
 log = logging.getLogger("rostra.views")
 
 
 class Preloader(Part):
-    """Pins ordinary subscriptions, and serves no read itself. ``permissions`` returns those of the reader, or None while they are unknown.
-    Nothing is preloaded unless ``is_useful`` returns True."""
+    """Subscribes to all nodes and services, and pins the subscriptions so that the hub does not release them. It serves no reads itself.
+
+    ``permissions`` returns the permissions of the reader, or None while they are unknown. Nothing is preloaded unless ``is_useful`` returns
+    True.
+    """
 
     name = "preloader"
 
@@ -90,7 +94,7 @@ class Preloader(Part):
         self._loaded_names = names
 
     def _unpin_released(self, permissions: TokenPermissions) -> None:
-        """Forgets the subscriptions that the hub has released. Unless the permissions have changed, it had no room for them."""
+        """Forgets the subscriptions that the hub has released. Unless the permissions have changed, the hub had no room for them."""
         now = asyncio.get_running_loop().time()
         for released in [each for each in self._pinned.values() if not (each.loaded or self._hub.is_subscribed(each))]:
             self._unpin(released.topic)
@@ -119,7 +123,7 @@ class Preloader(Part):
                 await self._hub.read(batch, Consistency.STALE, timeout_s=self._hub.hold_s)
 
     def _pin(self, topic: Topic) -> bool:
-        """Returns False if the hub has refused the topic recently."""
+        """Subscribes to the topic and pins it. Returns False if the hub has refused the topic recently."""
         try:
             subscription = self._hub.subscription(topic)
         except Busy:

@@ -1,4 +1,9 @@
-"""The interfaces of a hub for the roles: read the views, wait for a change, and write."""
+"""The interfaces through which the roles use the hub: read catalog data, wait for a change, and write.
+
+A *topic* is a part of the catalog that can be watched, and a *view* is this process's copy of one. The *hub* keeps all views of the process
+up to date. A *barrier* is the leader's confirmation that the views miss no acknowledged write. The *hold time* is how long a request waits
+for a leader.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ class Reading(Struct, frozen=True):
     """The result of a read: one view for each topic, in the order of the request. When the reading was made, the views were at least as
     fresh as requested.
 
-    Views are live: read them before the next await. The view of a name that does not exist is empty.
+    Views change in place: read them before the next await. The view of a name that does not exist is empty.
     """
 
     views: tuple[View, ...]
@@ -31,7 +36,7 @@ class Reading(Struct, frozen=True):
 
 
 Tell: TypeAlias = Callable[[Reading | RostraError | None], None]
-"""Takes what ``Reader.read`` would return or raise. None: call ``read``, because the permissions of the token have changed."""
+"""Receives what ``Reader.read`` would return or raise. None means that the token's permissions have changed: call ``read`` instead."""
 
 
 class Reader(Protocol):
@@ -39,12 +44,13 @@ class Reader(Protocol):
 
     @property
     def contact(self) -> Contact:
-        """How fresh the catalog behind the views is, by its last message."""
+        """The server's last heartbeat, which says how fresh its state is."""
         ...
 
     @property
     def changes(self) -> int:
-        """Changes whenever a view is changed, added or released. While it stays the same, everything derived from views stays valid."""
+        """A number that changes whenever a view is changed, added or released. While it stays the same, everything derived from views stays
+        valid."""
         ...
 
     @property
@@ -53,29 +59,29 @@ class Reader(Protocol):
         ...
 
     def use(self) -> None:
-        """Takes note of a request that is answered from a cache, so that the views are not left idle. The other methods do so themselves;
-        reading a property does not."""
+        """Records a request that was served from a cache, so that the hub does not become idle. The other methods do so themselves; reading
+        a property does not."""
         ...
 
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
-        """Returns the current views at once, without a check of their freshness; None if this process does not have one of them."""
+        """Returns the current views immediately, without a check of their freshness; None if this process does not have one of them."""
         ...
 
     def peek_node(self, topic: Topic) -> View | None:
-        """``peek`` for a node whose services and checks are not needed; its name is in lower case. Returns the view of the node list if
-        that may answer, otherwise the view of ``topic``."""
+        """Like ``peek``, for a node whose services and checks are not needed. The name must be in lower case. Returns the view of the node
+        list if that can serve the lookup, otherwise the view of ``topic``."""
         ...
 
     def ask(self, topic: Topic, tell: Tell) -> bool:
-        """A stale ``read`` of one service or node without a task, after ``peek`` has returned None. Calls ``tell`` once, in a later
+        """Starts a stale read of one service or node without a task, after ``peek`` has returned None. Calls ``tell`` once, in a later
         callback of the event loop. Returns False, and does nothing, if the caller has to use ``read``."""
         ...
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """Returns the views, as fresh as ``consistency`` demands. Default and consistent reads wait up to ``timeout_s`` (None: the hold
         time) for a leader, then raise ``NoLeader``. A stale read returns the current views, or raises ``NotReady`` if there never was a
-        snapshot. If no server answers about one service or node, it returns the last response unless that has changed, with its age in
-        ``contact``."""
+        snapshot. If no server responds to a stale read of one service or node, it returns the cached response unless that is known to be
+        outdated, with its age in ``contact``."""
         ...
 
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
@@ -84,12 +90,12 @@ class Reader(Protocol):
 
 
 class BarrierReader(Reader, Protocol):
-    """A ``Reader`` that also splits default and consistent reads into two halves, so that one callback can answer all reads of a batch."""
+    """A ``Reader`` that also splits default and consistent reads into two halves, so that one callback can serve all reads of a batch."""
 
     def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
         """Returns the barrier for a default or consistent read that arrives now. All reads of a batch share the future: await it through
         ``asyncio.shield`` or add a callback, and never cancel it. The future fails with ``NoLeader`` after the hold time. While it is known
-        that there is no leader, this method raises ``NoLeader`` at once."""
+        that there is no leader, this method raises ``NoLeader`` immediately."""
         ...
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
@@ -102,12 +108,13 @@ class BarrierReader(Reader, Protocol):
         ...
 
     def ask(self, topic: Topic, tell: Tell, consistency: Consistency = Consistency.STALE) -> bool:
-        """The reading is as fresh as ``consistency`` demands; the caller needs no barrier and no ``peek``. Returns False if the name is
-        subscribed, or if no server can be asked now."""
+        """Starts a read of one service or node that is as fresh as ``consistency`` demands; the caller needs no barrier and no ``peek``.
+        Returns False if the name is subscribed, or if no server is available now."""
         ...
 
     def subscribe(self, topics: Sequence[Topic]) -> None:
-        """Makes the next read of one service or node a subscription, not a question. Does nothing beside the catalog."""
+        """Subscribes to one service or node, so that its next read is not a one-shot read. Does nothing if the catalog is in this
+        process."""
         ...
 
 
@@ -121,12 +128,12 @@ class NearTopics(Protocol):
     def place(self) -> Place: ...
 
     def version(self, topic: Topic) -> tuple[int, int]:
-        """Changes whenever ``read`` may return something else."""
+        """Returns a value that changes whenever ``read`` may return something else."""
         ...
 
     def read(self, topic: Topic, secret: str, seen: Place) -> SnapshotPart | None:
-        """Returns what the token may see of a topic, made of the catalog's own records. Returns None if the topic is large, the token is
-        not known yet, or the log may lack the entry ``seen``: the stream has to bring the topic then."""
+        """Returns what the token may see of a topic, sharing the catalog's own records. Returns None if the topic is large, the token is
+        not known yet, or the log may lack the entry ``seen``. The topic must then be fetched over the Watch stream."""
         ...
 
 

@@ -1,7 +1,7 @@
-"""Requests to the servers beside the two streams of the hub: holds them, repeats them, and names the cause of a failure.
+"""Sends the gRPC calls that do not use the hub's Watch and Write streams: picks a server, waits for a leader, and retries.
 
-A request goes to the catalog that provides this process's views, because that one is known to answer. The role clients take ``Servers`` in
-place of a channel, and say for each call whether it may be repeated (``rostra.common.role_clients.calls``).
+A request goes to the catalog from which the hub receives its data, because that one is known to respond. The role clients take ``Servers``
+in place of a channel, and say for each call whether it may be repeated (``rostra.common.role_clients.calls``).
 """
 
 from __future__ import annotations
@@ -43,7 +43,8 @@ T = TypeVar("T")
 
 
 class Servers(ServerChoice):
-    """``catalogs`` are those from which ``views`` choose. A request waits up to ``hold_s`` for a catalog and for a leader."""
+    """Routes requests to the current server of the hub ``views``, which chooses among ``catalogs``. A request waits up to ``hold_s`` for a
+    catalog and for a leader."""
 
     def __init__(self, catalogs: Upstreams, views: Hub, hold_s: float, rng: random.Random) -> None:
         self.hold_s = hold_s
@@ -53,7 +54,7 @@ class Servers(ServerChoice):
         self._rng = rng
 
     def is_known(self) -> bool:
-        """Whether the views have a catalog."""
+        """Whether the hub is connected to a catalog."""
         return self._views.connection is not None
 
     async def connection(self, end: float | None = None) -> Connection:
@@ -65,7 +66,7 @@ class Servers(ServerChoice):
         raise self._views.no_leader_error()
 
     async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
-        """Makes attempts until a catalog answers, up to the hold time: the views move to another one if theirs stops."""
+        """Calls ``attempt`` until a catalog responds, for up to ``hold_s``. Meanwhile the hub fails over if its catalog stops."""
         try:
             response = await self._ask(attempt, repeat)
         except RostraError as error:
@@ -94,7 +95,7 @@ class Servers(ServerChoice):
                     raise
                 except Unavailable as error:
                     if isinstance(error, UnknownOutcome) and FORGOTTEN in str(error):
-                        may_be_done = False  # it was done, as the error says, and no server knows more
+                        may_be_done = False  # the error itself says that the write was applied, and no server knows more
                         raise
                     if not isinstance(error, NOT_DONE):
                         if repeat is Repeat.NEVER:
@@ -118,7 +119,8 @@ class Servers(ServerChoice):
         await self._views.caught_up(index, timeout_s=CATCH_UP_S)
 
     async def _ask_each(self, attempt: Attempt[T]) -> T:
-        """The catalog of the views comes first, even if gossip no longer lists it. If it falls silent, the request goes on to others."""
+        """Tries each server once, until one responds. The hub's current catalog comes first, even if gossip no longer lists it. If it falls
+        silent, the request moves on to the others."""
         catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.upstream)
         if (current := self._views.connection) is not None and all(each.address != current.upstream.address for each in catalogs):
             catalogs.insert(0, current.upstream)
@@ -145,8 +147,8 @@ class Servers(ServerChoice):
 
 
 async def ask_in_turn(servers: Iterable[Server], ask: Callable[[Server], Awaitable[T]], no_servers: RostraError) -> T:
-    """Calls ``ask`` with one server after the other until one answers. Raises the last error, or ``no_servers`` if there are none. A
-    server that cannot be reached does not hide what another one said."""
+    """Calls each server in turn and returns the first response. Raises the last error, or ``no_servers`` if there are none. A connection
+    failure does not replace an error that another server returned."""
     error = no_servers
     for server in servers:
         try:
@@ -158,5 +160,5 @@ async def ask_in_turn(servers: Iterable[Server], ask: Callable[[Server], Awaitab
 
 
 def _for_clients(error: Unavailable) -> RostraError:
-    """Gives a failed connection the text after which clients try again."""
+    """Converts a connection failure to an error whose text makes clients retry. Returns any other error unchanged."""
     return NotServed(f"no catalog answers this agent: {error.why}") if isinstance(error, NotConnected) else error

@@ -1,10 +1,14 @@
-"""A view: this process's copy of a topic. It has the entries in order of key, and caches what readers render from them.
+"""A view: this process's copy of one topic (a watchable part of the catalog). It keeps the entries sorted by key, and caches what readers
+render from them.
 
-A view never goes back in time: it drops a snapshot or delta that is older than its own state, unless it is of another ``history``.
-After a change, only the changed entries are rendered again: ``fragments`` caches the result for each entry until that entry changes.
+A view never goes back in time: it drops a snapshot or delta that is older than its own state. The exception is a snapshot of another
+``history``, that is, of a different log after a rollback or rebuild of the cluster.
 
-The views of tokens that see the same share their content. It is copied before a change that is not for all of them, so a view never has an
-entry that was not sent for it.
+A *fragment* is the rendered form of one entry, such as its JSON. ``fragments`` caches each one until its entry changes, so only changed
+entries are rendered again.
+
+Views for tokens that see the same entries share their content. The content is copied before a change that does not apply to all of them, so
+a view never has an entry that was not sent for it.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ MAX_MEMOS: Final = 256
 """Maximum number of results that ``memo`` caches for a view. When it is reached, all are dropped."""
 
 SHORT_NAME: Final = 256
-"""A name up to this length is a part of the fixed cost of its topic."""
+"""The memory of a name up to this length is included in the fixed cost of its topic."""
 
 T = TypeVar("T")
 
@@ -30,7 +34,8 @@ LOADS: Final = itertools.count(1)
 
 
 class _Content:
-    """The entries of one or more views, and what was made of them. ``users`` counts the views that have it, also those that are gone."""
+    """The entries of one or more views, and the results cached from them. ``users`` counts the views that share it, including views that no
+    longer exist."""
 
     __slots__ = ("entries", "fragments", "in_order", "keys", "memos", "size", "users", "values")
 
@@ -68,22 +73,26 @@ class _Content:
 
 
 class View:
-    """One topic. ``index`` is the log index of its last change, deletions included. ``history`` names the log that the index belongs to;
-    empty: the view has no snapshot. ``loads`` gets a higher number with each snapshot; the number is unique among all views of the process.
-    ``hides``: it has entries that the token of its readers may not see. ``delta`` has the changed entries while listeners are called."""
+    """The entries of one topic."""
 
     __slots__ = ("__weakref__", "_content", "_listeners", "delta", "hides", "history", "index", "loads", "topic")
 
     lasts: ClassVar[bool] = True
-    """False for a first response (``rostra.views.one_shot_view``), which caches nothing."""
+    """False for a one-shot response (``rostra.views.one_shot_view``), which caches nothing."""
 
     def __init__(self, topic: Topic) -> None:
         self.topic = topic
+        """The part of the catalog that this view copies."""
         self.index = 0
+        """The log index of the last change, deletions included."""
         self.history = ""
+        """The name of the log that ``index`` belongs to. Empty while the view has no snapshot."""
         self.loads = 0
+        """Increases with each snapshot, and is unique among all views of the process."""
         self.hides = False
+        """Whether the topic has entries that the readers' token may not see."""
         self.delta: Sequence[Entry] = ()
+        """The changed entries, while the listeners are being called."""
         self._content = _Content({}, 0)
         self._content.users = 1
         self._listeners: dict[Callable[[], None], None] = {}
@@ -128,7 +137,7 @@ class View:
     def fragments(self, render: Callable[[Entry], T]) -> list[T]:
         """Returns ``render(entry)`` for every entry in order of key. ``render`` is called again only for entries that changed.
 
-        ``render`` is the cache key: pass a function that lasts, such as one of a module, not one that is created for the call.
+        ``render`` is the cache key: pass a long-lived function, such as a module-level one, not one that is created for the call.
         """
         known = self._known_fragments(render)
         fragments: list[T] = []
@@ -171,17 +180,17 @@ class View:
 
     def load(self, history: str, index: int, entries: Iterable[Entry], size: int | None = None) -> bool:
         """Replaces the entries by a snapshot. Returns False, and drops the snapshot, if it is older than the view. ``size`` is the sum of
-        their weights, if the caller has it."""
+        their estimated sizes in bytes, if the caller has it."""
         by_key = {entry.key: entry for entry in entries}
         return self._load(history, index, _Content(by_key, sum(map(weight, by_key.values())) if size is None else size))
 
     def load_from(self, other: View) -> bool:
-        """``load`` with the present state of another view, whose content is then shared."""
+        """Like ``load``, with the current state of another view. Both views then share their content."""
         return self._load(other.history, other.index, other._content)
 
     def apply(self, index: int, entries: Sequence[Entry], alike: Sequence[View] = ()) -> bool:
         """Applies a delta: an entry without value is deleted, any other is inserted or replaced. Returns False, and drops the delta, if it
-        is not newer than the view. The delta is also for the views ``alike``, which have the same index and entries as this one."""
+        is not newer than the view. The delta is also applied to the views ``alike``, which have the same index and entries as this one."""
         if index <= self.index:
             return False
         views, content = (self, *alike), self._content
@@ -217,23 +226,23 @@ class View:
         content.users += 1
 
     def announce(self) -> None:
-        """Calls the listeners. Without a change, this tells them that the view may be read again."""
+        """Calls the listeners. Without a change, this signals that the view may be read again."""
         for listener in tuple(self._listeners):
             listener()
 
 
 def name_bytes(topic: Topic) -> int:
-    """About how many bytes of memory a long name takes, with its copies; 0 for a short one. A caller can ask for any name."""
+    """Returns the approximate memory in bytes of a long topic name and its copies; 0 for a short name. Clients can request any name."""
     return 0 if len(topic.name) <= SHORT_NAME else 2 * len(topic.name) * (1 if topic.name.isascii() else 4)
 
 
 def size_of(views: Iterable[View]) -> int:
-    """About how many bytes of memory the entries of the views take. Shared entries count once."""
+    """Returns the approximate memory in bytes of the views' entries. Shared entries count once."""
     return sum({id(view._content if view.lasts else view.entries()): view.size for view in views}.values())
 
 
 class FrozenView(View):
-    """A past state of a view. The live view caches the rendered fragments of entries that it still has."""
+    """An unchanging copy of a view. It uses the fragment cache of the original view for the entries that the original still has."""
 
     def __init__(self, live: View) -> None:
         super().__init__(live.topic)

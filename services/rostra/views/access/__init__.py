@@ -1,6 +1,6 @@
 """Access control for the readers of views.
 
-``token_watch``     what the catalog reports about the tokens in use
+``token_watch``     what the catalog reports about the ACL tokens in use
 ``callers``         what each token may see and do in this process
 ``limited_reader``  reads the views with the permissions of one token
 ``senders``         which callers a gRPC port exempts from its limit on unauthenticated requests

@@ -1,7 +1,7 @@
-"""Compares access control in this process with that of each catalog that it connects to (docs/design/access-control.md).
+"""Checks that this process and each catalog that it connects to agree on whether access control is on (docs/design/access-control.md).
 
-The catalog decides: a process follows it, whether or not it has the ``acl`` block. The exception is a process that enforces access
-control, which never uses a catalog without it.
+The catalog decides: a process adopts its mode, whether or not the process has an ``acl`` block. The exception is a process that enforces
+access control, which never uses a catalog without it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ log = logging.getLogger("rostra.views")
 
 
 class Greeting(Protocol):
-    """What the Hello of a catalog says."""
+    """The fields of the Hello message with which a catalog opens a stream. ``refusal`` is set if the catalog rejects this process."""
 
     peer: str
     access: AccessMode
@@ -27,7 +27,11 @@ class Greeting(Protocol):
 
 
 class Agreement:
-    """``own`` is the mode of this process, and ``name`` describes it. ``drop_views`` is called when no catalog is left that agrees."""
+    """Accepts or refuses catalogs by their access control mode.
+
+    ``own`` is the mode of this process, and ``name`` describes the process in messages. ``drop_views`` discards all data copied from the
+    catalog; it is called when every known catalog has been refused.
+    """
 
     def __init__(self, own: AccessMode, name: str, upstreams: Upstreams, callers: Callers, drop_views: Callable[[], None]) -> None:
         self._own = own
@@ -39,7 +43,8 @@ class Agreement:
         """Why catalogs cannot be used, by address."""
         self._has_warned = False
         self._is_on = callers.is_on
-        """What the last catalog said that says anything; before that, what the process began with."""
+        """Whether access control is on, according to the last catalog that reported a mode. Until then, the initial setting of the
+        process."""
 
     def check(self, greeting: Greeting) -> None:
         """Raises ``NotServed`` if the catalog must not be used."""
@@ -47,14 +52,14 @@ class Agreement:
             raise NotServed(refusal)
 
     def accept(self, address: str, greeting: Greeting) -> None:
-        """``check`` for a catalog that may provide the views."""
+        """Like ``check``, for a Watch stream. Also remembers which catalogs were refused."""
         if refusal := self._refusal(greeting):
             self._refuse(address, refusal)
             raise NotServed(refusal)
         self._refusals.pop(address, None)
 
     def follow(self, greeting: Greeting) -> None:
-        """Takes the catalog of the views, whose mode then applies in this process."""
+        """Applies the mode of the catalog that the hub has chosen to this process."""
         if greeting.access is not AccessMode.UNKNOWN:
             self._is_on = greeting.access.has_tokens
         if greeting.access.has_tokens and self._own is AccessMode.OFF and not self._has_warned:
@@ -69,7 +74,8 @@ class Agreement:
         return greeting.refusal
 
     def _refuse(self, address: str, refusal: str) -> None:
-        """As long as another catalog may agree, this one only counts as unreachable."""
+        """Records the refusal of a catalog, which then counts as unreachable. Once all catalogs are refused, drops all views and rejects
+        all tokens."""
         if self._refusals.get(address) != refusal:
             log.warning("a catalog is not used", extra={"upstream": address, "reason": refusal})
         addresses = {candidate.address for candidate in self._upstreams.candidates()}

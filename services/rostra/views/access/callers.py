@@ -1,5 +1,10 @@
-"""Finds who a request acts for, and what that token may see. The catalog decides: this process watches what it says about each token in use
-(``token_watch``), so a change arrives within milliseconds. Only the agent itself knows its recovery token.
+"""Resolves the ACL token of a request to its permissions, and caches them for all roles of this process.
+
+The catalog decides. This process watches what the catalog reports about each token in use (``token_watch``), so a change arrives within
+milliseconds. The one exception is the recovery token, which only the agent itself knows.
+
+Data is read from *topics*, the watchable parts of the catalog. A *visible set* is a name for what a token may read. It is part of each
+topic that the token reads, so tokens with the same visible set share the same copies and responses.
 """
 
 from __future__ import annotations
@@ -28,23 +33,26 @@ from rostra.views.subscriptions.subscription import EVERYTHING
 T = TypeVar("T")
 
 MAX_TOKENS: Final = 1024
-"""Most tokens that are remembered while access control is off, unless requests wait with them. The oldest one is forgotten first."""
+"""Maximum number of tokens that are remembered while access control is off, unless reads are waiting with them. The oldest is forgotten
+first."""
 ASK_S: Final = 1.0
-"""How long a look-up waits once a server has been missing for the hold time. Then ``down_policy`` decides."""
+"""How long a token lookup waits once this process has had no server for longer than the RPC hold timeout. Then ``down_policy`` decides."""
 TOO_OLD: Final = "Permission denied: the server is of a version without access control"
 UNREACHABLE: Final = "no server answers, so the token cannot be checked"
 
 
 class TokenUnchecked(NotServed):
-    """No server tells what a token permits, so nothing was done for it. This says nothing about the token. It is no ``PermissionDenied``,
-    because clients give up after that error, and repeat a request after this one."""
+    """No server could report the token's permissions, so the request was not processed. The token may still be valid.
+
+    This is not a ``PermissionDenied``, because clients give up after that error, but retry after this one.
+    """
 
     def __init__(self) -> None:
         super().__init__(UNREACHABLE)
 
 
 class DownPolicy(enum.Enum):
-    """What happens while no server answers: nobody may do anything, everybody may do everything, or the last known permissions count."""
+    """What happens while no server responds: deny everything, allow everything, or keep using the last known permissions."""
 
     DENY = "deny"
     ALLOW = "allow"
@@ -52,14 +60,14 @@ class DownPolicy(enum.Enum):
 
 
 class TokenPermissions:
-    """What one token may do and see in this process. After a change of that, ``is_current`` is False permanently, and the listeners are
-    called."""
+    """What one token may do and see in this process. When the permissions change, this object is invalidated: ``is_current`` becomes False
+    permanently, and the listeners are called."""
 
     __slots__ = ("_listeners", "caller", "is_current", "may_write_keys", "permits_anything", "scope", "visible")
 
     def __init__(self, caller: Caller, visible: Mapping[TopicKind, str]) -> None:
-        """``visible`` names what the token may see of each kind of topic. A kind without a name is seen as everybody sees it. Permissions
-        with the same ``scope`` see the same."""
+        """``visible`` maps each kind of topic to the token's visible set. For a missing kind, the token sees what the anonymous token sees.
+        Permissions with the same ``scope`` see the same data."""
         self.caller = caller
         self.is_current = True
         self.may_write_keys = caller.allows_any(Resource.KEY, Level.WRITE)
@@ -69,7 +77,7 @@ class TokenPermissions:
         self._listeners: set[Callable[[], None]] = set()
 
     def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
-        """The topics as this token may see them."""
+        """Returns the topics with this token's visible sets, so that reading them yields only what the token may see."""
         if not self.visible:
             return tuple(topics)
         return tuple(Topic(topic.kind, topic.name, self.visible.get(topic.kind, "")) for topic in topics)
@@ -84,7 +92,7 @@ class TokenPermissions:
         return bool(self._listeners)
 
     def end(self) -> None:
-        """Called when the permissions change."""
+        """Marks these permissions as outdated, and calls the listeners."""
         self.is_current = False
         listeners, self._listeners = self._listeners, set()
         for listener in listeners:
@@ -96,8 +104,8 @@ EVERYBODY: Final = TokenPermissions(unrestricted(), {})
 
 
 class UncheckedPermissions(TokenPermissions):
-    """The permissions of a token while access control is off, as far as this process knows. The catalog may know better, so the token
-    shares no response with another one."""
+    """The permissions of a token while this process believes that access control is off. The catalog may still enforce it, so the token
+    shares no response with another token."""
 
     __slots__ = ()
 
@@ -107,9 +115,11 @@ class UncheckedPermissions(TokenPermissions):
 
 
 class RecoveryPermissions(TokenPermissions):
-    """What the recovery token permits by itself: to operate the agent of ``node``, and to see all nodes that this agent knows. These
-    permissions show no topic. ``unanswered_ns`` is the time at which no server answered about the secret; 0: the catalog does not know
-    it."""
+    """The permissions of the recovery token alone: to operate the agent of ``node``, and to see all nodes that this agent knows. They allow
+    no read from the catalog.
+
+    ``unanswered_ns`` is when a lookup of the secret last got no response. It is 0 if the catalog does not know the secret.
+    """
 
     __slots__ = ("node", "unanswered_ns")
 
@@ -124,14 +134,15 @@ class RecoveryPermissions(TokenPermissions):
         raise TokenUnchecked if self.unanswered_ns else UnknownToken()
 
     def added_to(self, caller: Caller, visible: Mapping[TopicKind, str]) -> TokenPermissions:
-        """The permissions of a token of the catalog that has the same secret. It sees only its own topics."""
+        """Returns these permissions combined with those of a catalog token that has the same secret. Only the catalog token's visible sets
+        apply."""
         permissions = TokenPermissions(JointCaller(caller, self.caller), visible)
         permissions.scope += self.scope
         return permissions
 
 
 class Tokens(Protocol):
-    """What this module needs of ``TokenWatch``."""
+    """The part of ``TokenWatch`` that this module uses."""
 
     on_change: Callable[[str], None]
     on_removal: Callable[[str], None]
@@ -148,8 +159,11 @@ class Tokens(Protocol):
 
 
 class Callers:
-    """The tokens that are used in this process. Without ``down_policy``, access control is off until ``switch``: everybody may do
-    everything here, and only the catalog decides. ``report`` gets the lines of report mode."""
+    """The permissions of all tokens that are used in this process.
+
+    Without ``down_policy``, access control is off until ``switch`` turns it on: this process allows everything, and only the catalog checks
+    tokens. ``report`` receives the log lines of report mode, in which missing permissions are logged instead of enforced.
+    """
 
     def __init__(
         self,
@@ -161,9 +175,9 @@ class Callers:
     ) -> None:
         self.is_on = down_policy is not None
         self.refusal = ""
-        """Why every token of the catalog is refused; empty if they are not."""
+        """The error with which all catalog tokens are rejected, because no catalog accepts this process. Normally empty."""
         self.changes = 0
-        """Grows whenever permissions begin or end."""
+        """Increases whenever permissions are cached or invalidated."""
         self._listeners: list[Callable[[], None]] = []
         self._tokens = tokens
         tokens.on_change = self._forget
@@ -176,14 +190,14 @@ class Callers:
         self._known: dict[str, TokenPermissions] = {}
         self._expiries: dict[str, asyncio.TimerHandle] = {}
         self._groups: dict[tuple[str, ...], dict[str, None]] = {}
-        """The secrets of the tokens that see the same, by their visible sets."""
+        """The secrets of the cached tokens, grouped by their visible sets."""
         self._holders: dict[tuple[TopicKind, str], dict[tuple[str, ...], dict[str, None]]] = {}
-        """The groups that have a visible set."""
+        """For each kind of topic and visible set, the entries of ``_groups`` that have it."""
         self._recovery: dict[str, RecoveryPermissions] = {}
         """The permissions of the recovery token, if there is one."""
 
     def listen(self, listener: Callable[[], None]) -> None:
-        """Calls ``listener`` whenever the permissions of any token end."""
+        """Calls ``listener`` whenever the permissions of any token are invalidated."""
         self._listeners.append(listener)
 
     def _notify(self) -> None:
@@ -191,7 +205,7 @@ class Callers:
             listener()
 
     def set_datacenter(self, datacenter: str) -> None:
-        """Sets the datacenter for which policies are evaluated, and ends all permissions if that is a change."""
+        """Sets the datacenter for which policies are evaluated, and invalidates all permissions if that is a change."""
         if datacenter != self._datacenter:
             self._datacenter = datacenter
             self._grants = self._new_grants()
@@ -201,7 +215,8 @@ class Callers:
         return {level: Grants(self._datacenter, level, self._report, attrgetter("secret_id")) for level in (Level.DENY, Level.WRITE)}
 
     def switch(self, *, is_on: bool, refusal: str = "") -> None:
-        """Turns access control on or off, and ends all permissions if that is a change. With ``refusal``, no token can be looked up."""
+        """Turns access control on or off, and invalidates all permissions if that is a change. With ``refusal``, no token can be looked
+        up."""
         self.refusal = refusal
         if is_on != self.is_on:
             self.is_on = is_on
@@ -217,7 +232,7 @@ class Callers:
             permissions.end()
 
     def token_of(self, topic: Topic, refused: Container[str] = ()) -> str:
-        """The secret of the newest token that may see the topic, and is not among ``refused``; empty if there is none."""
+        """Returns the secret of the newest token that may see the topic and is not in ``refused``, or an empty string if there is none."""
         for secrets in reversed(self._holders.get((topic.kind, topic.visible_set), {}).values()):
             for secret in reversed(secrets):
                 if secret not in refused:
@@ -225,7 +240,7 @@ class Callers:
         return ""
 
     def permissions_now(self, secret: str) -> TokenPermissions | None:
-        """The permissions of a token, if they are known. None: await ``permissions``."""
+        """Returns the cached permissions of a token. Returns None if there are none; the caller must then await ``permissions``."""
         if not self.is_on:
             return self._unchecked(secret) if secret else EVERYBODY
         known = self._known.get(secret)
@@ -242,7 +257,8 @@ class Callers:
         return self._known[secret]
 
     def _forget_oldest(self) -> None:
-        """Moves the token to the end instead if a read waits with it. That read would restart and displace the next one, endlessly."""
+        """Forgets the oldest token. If a read is waiting with it, moves it to the end instead: that read would restart and evict the next
+        token, endlessly."""
         secret = next(iter(self._known))
         if self._known[secret].has_listeners:
             self._known[secret] = self._known.pop(secret)
@@ -250,12 +266,12 @@ class Callers:
             self._forget(secret)
 
     def lost(self) -> None:
-        """Called when this process has lost its server."""
+        """Invalidates all permissions if the down policy is ``DENY``."""
         if self.is_on and self._down_policy is DownPolicy.DENY:
             self.forget_all()
 
     def forget_all(self) -> None:
-        """Ends the permissions of all tokens of the catalog. They are looked up again when the token is used again."""
+        """Invalidates the permissions of all tokens of the catalog. They are looked up again when the token is used again."""
         ended = [self._remove(secret) for secret in tuple(self._known)]
         self._tokens.forget()
         self._notify()
@@ -263,8 +279,8 @@ class Callers:
             permissions.end()
 
     async def permissions(self, secret: str) -> TokenPermissions:
-        """The permissions of a token. Raises ``PermissionDenied`` if it is unknown or has expired, and ``Unavailable`` if no server
-        tells."""
+        """Returns the permissions of a token. Raises ``PermissionDenied`` if it is unknown or has expired, and ``Unavailable`` if no server
+        responds."""
         return self.permissions_now(secret) or await (
             self._recovery_permissions if secret in self._recovery else self._catalog_permissions
         )(secret)
@@ -283,8 +299,10 @@ class Callers:
                 raise TokenUnchecked from None
 
     async def _recovery_permissions(self, secret: str) -> TokenPermissions:
-        """Asks the catalog, which may know the secret too. After a question without a response, requests do not wait for the next one until
-        this process has a server, and ``ASK_S`` has passed."""
+        """Returns the permissions of the recovery token, after a lookup in the catalog, which may know the same secret.
+
+        If a lookup gets no response, further requests skip it until this process has a server and ``ASK_S`` has passed.
+        """
         alone = self._recovery[secret]
         if alone.unanswered_ns and (not self._tokens.upstream or abs(self._clock_ns() - alone.unanswered_ns) < ASK_S * 1e9):
             return alone
@@ -298,12 +316,12 @@ class Callers:
         return alone if alone.is_current else await self.permissions(secret)
 
     async def _catalog_permissions(self, secret: str) -> TokenPermissions:
-        """Asks the catalog about a token, unless its permissions are known."""
+        """Returns the permissions of a token, and looks them up in the catalog unless they are cached."""
         while (found := self.permissions_now(secret)) is None:
             try:
                 is_fresh = self._down_policy is DownPolicy.DENY
                 grants = await self._tokens.look_up(secret, is_fresh=is_fresh, patience_s=ASK_S, holds=secret not in self._recovery)
-            except BadRequest:  # a server that does not know topics of tokens
+            except BadRequest:  # a server that does not know how to watch tokens
                 raise PermissionDenied(TOO_OLD) from None
             except (Unavailable, Timeout):
                 if not self.is_on:
@@ -315,7 +333,7 @@ class Callers:
                 if self._down_policy is DownPolicy.ALLOW:
                     return EVERYBODY
                 raise TokenUnchecked from None
-            if not self.is_on:  # the catalog has said so meanwhile
+            if not self.is_on:  # the catalog has reported meanwhile that access control is off
                 continue
             if grants is None or 0 < grants.token.expiration_time_ns <= self._clock_ns():
                 self._forget(secret)
@@ -325,13 +343,13 @@ class Callers:
         return found
 
     async def while_current(self, secret: str, work: Callable[[TokenPermissions], Awaitable[T]]) -> T:
-        """The result of a read with the permissions of a token. If these change before it is there, the read begins again with the new
-        ones."""
+        """Runs the read ``work`` with the permissions of a token, and returns its result. If the permissions change before it completes,
+        restarts it with the new ones."""
         while True:
             permissions = await self.permissions(secret)
             if permissions is EVERYBODY:
                 return await work(permissions)
-            limit = asyncio.timeout(None)  # it cancels the work, which so needs no task of its own
+            limit = asyncio.timeout(None)  # used to cancel the work, which therefore needs no task of its own
             try:
                 async with limit:
                     forget = permissions.listen(partial(limit.reschedule, 0))
@@ -350,20 +368,20 @@ class Callers:
                     return result
 
     async def _keep(self, secret: str, grants: TokenGrants) -> None:
-        """Notes the permissions of a token, until they change or it expires."""
+        """Caches the permissions of a token, until they change or it expires."""
         parser = self._grants[Level.DENY if grants.denies_by_default else Level.WRITE]
         token = replace(grants.token, secret_id=secret)
         permissions = parser.permissions(token, grants.policies, grants.roles)
         if permissions is None:
             await parser.prepare(token, grants.policies, grants.roles, asyncio.to_thread)
-            return  # they may have changed meanwhile
+            return  # the grants may have changed meanwhile, so the caller looks them up again
         accessor_id = grants.token.accessor_id
         caller = ReportingCaller(accessor_id, permissions, self._report) if grants.report_only else Caller(accessor_id, permissions)
         visible = {} if accessor_id == ANONYMOUS_TOKEN else _visible_sets(grants)
         token_permissions = TokenPermissions(caller, visible)
         if (alone := self._recovery.get(secret)) is not None:
             token_permissions = alone.added_to(caller, visible)
-            self.set_recovery(secret, alone.node)  # ends the permissions that the secret had by itself
+            self.set_recovery(secret, alone.node)  # invalidates the recovery-only permissions of this secret
         self._forget(secret)
         self._known[secret] = token_permissions
         self.changes += 1
@@ -378,7 +396,7 @@ class Callers:
             self._groups[names][secret] = None
 
     def _forget(self, secret: str) -> None:
-        """Ends the permissions of a token. They are looked up again when the token is used again."""
+        """Invalidates the permissions of a token. They are looked up again when the token is used again."""
         if secret in self._known:
             self._remove(secret).end()
 
@@ -404,14 +422,14 @@ class Callers:
 
 
 async def present_caller(callers: Callers | None) -> Caller | None:
-    """Who the present task acts for. None: access control is off. Raises ``PermissionDenied`` if the token is unknown."""
+    """Returns the caller of the current task, or None if access control is off. Raises ``PermissionDenied`` if the token is unknown."""
     if callers is None or not callers.is_on:
         return None
     return (await callers.permissions(TOKEN.get())).caller
 
 
 def _visible_sets(grants: TokenGrants) -> Mapping[TopicKind, str]:
-    """What the token may see of each kind of topic."""
+    """Returns the token's visible set for each kind of topic."""
     catalog, sessions, keys = (name or EVERYTHING for name in (grants.visible_catalog, grants.visible_sessions, grants.visible_keys))
     return dict.fromkeys(_CATALOG, catalog) | dict.fromkeys(_SESSIONS, sessions) | dict.fromkeys(_KEYS, keys)
 

@@ -1,4 +1,4 @@
-"""Reads the views with the permissions of a token, for roles that act for an agent and not for a request."""
+"""Restricts catalog reads to what one ACL token may see. It is for roles that use a token of the agent, not that of a request."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from rostra.views.view import View
 
 
 class LimitedReader:
-    """Implements ``Reader``. ``secret`` returns the token at each read. All methods that wait raise ``PermissionDenied`` if it is
-    unknown."""
+    """Wraps a ``Reader``, and implements the same interface. ``secret`` is called at each read and returns the token. All methods that wait
+    raise ``PermissionDenied`` if the token is unknown."""
 
     def __init__(self, reader: Reader, callers: Callers, secret: Callable[[], str]) -> None:
         self._reader = reader
@@ -52,7 +52,7 @@ class LimitedReader:
         return self._reader.ask(permissions.see((topic,))[0], lambda outcome: tell(outcome if permissions.is_current else None))
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
-        """Reads again if the permissions have changed meanwhile."""
+        """Reads with the token's permissions, and reads again if they have changed meanwhile."""
         secret = self._secret()
         while True:
             permissions = await self._callers.permissions(secret)

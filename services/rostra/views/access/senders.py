@@ -1,4 +1,7 @@
-"""Tells a gRPC port which calls have a valid token, before it reads their requests. Both classes implement ``intake_turns.Senders``."""
+"""Decides which gRPC calls are exempt from a port's limit on unauthenticated requests, because they have a valid token.
+
+The port checks this before it reads the request of a call. Both classes implement ``intake_turns.Senders``.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ if TYPE_CHECKING:
     from rostra.views.access.callers import Callers, TokenPermissions
 
 KEPT_S: Final = 60.0
-"""How long a deleted token can stay exempt in a process without views. Its requests are still refused."""
+"""How long a deleted token can stay exempt in ``ResolvedSenders``. Its requests are still refused."""
 
 
 class CachedSenders:
-    """Uses the tokens that the views watch. ``default`` returns the token for calls without one."""
+    """Checks tokens against the permissions that the hub caches and watches. ``default`` returns the token for calls without one."""
 
     def __init__(self, callers: Callers, default: Callable[[], str] = str) -> None:
         self._callers = callers
@@ -31,14 +34,15 @@ class CachedSenders:
 
 
 def _exempts(permissions: TokenPermissions, secret: str) -> bool:
-    """A caller that may write keys needs no token, because it could fill the memory with values anyway."""
+    """Whether a call with these permissions is exempt. A caller that may write keys needs no token, because it could fill the memory with
+    values anyway."""
     return permissions.may_write_keys or (
         bool(secret) and permissions.permits_anything and permissions.caller.accessor_id != ANONYMOUS_TOKEN
     )
 
 
 class ResolvedSenders:
-    """For a process without views. ``resolve`` reads a token from a catalog, and must not need a leader."""
+    """Checks tokens in a process that has no hub. ``resolve`` reads a token from a catalog, and must not need a leader."""
 
     def __init__(self, resolve: Callable[[str], Awaitable[Token]]) -> None:
         self._resolve = resolve

@@ -1,8 +1,12 @@
-"""What the catalog says about the tokens that are used in this process, kept up to date over the Watch stream.
+"""Caches what the catalog reports about the ACL tokens in use in this process, and keeps it up to date over the Watch stream.
 
-The server sends a change of a token before it answers a later barrier, so a fresh read never meets outdated permissions. Tokens are kept
-apart from the topics, and those with the same links share their grants. The driver calls ``open`` and ``close``, sends what ``take``
-returns, and passes the responses to ``told``. While tokens are ``renewing``, their requests must go before any barrier.
+The server sends a change of a token before it responds to a later read barrier, so a fresh read never uses outdated permissions. Tokens are
+tracked separately from the watched topics. Tokens with the same policies and roles share one copy of them, their *grants*.
+
+The stream's driver calls ``open`` and ``close``, sends what ``take`` returns, and passes the responses to ``told``. While ``renewing`` is
+not empty, token requests must be sent before any barrier.
+
+The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0).
 """
 
 from __future__ import annotations
@@ -27,19 +31,19 @@ from rostra.views.barriers import Barrier
 MAX_BYTES: Final = 64 * 1024 * 1024
 """Memory for tokens and their permissions: about 40,000 tokens that share some policies. The least recently used is forgotten first."""
 TOKEN_BYTES: Final = 1536
-"""What one token takes in this process, without its secret and its grants."""
+"""Memory of one token in this process, without its secret and its grants."""
 GRANTS_BYTES: Final = 8192
-"""What the permissions of some grants take without any rule."""
+"""Memory of one set of grants, without its rules."""
 RULES_FACTOR: Final = 8
-"""Rules that were read and merged take this many times the bytes of their text."""
+"""Rules that were parsed and merged take this many times the bytes of their text."""
 MIN_TOKENS: Final = 1024
-"""So many tokens are kept however long their policies are. Otherwise blocking queries could displace each other's tokens forever."""
+"""This many tokens are kept however long their policies are. Otherwise blocking queries could evict each other's tokens forever."""
 MAX_AS_TOPICS: Final = 4096
-"""Most tokens that are kept with a server of version 0.2, where each counts as a topic of the stream."""
+"""Maximum number of tokens that are kept with a server of version 0.2, where each counts as a topic of the stream."""
 MAX_LOOK_UPS: Final = 4096
-"""Most tokens that are looked up at a time. A further one is refused with ``Busy``."""
+"""Maximum number of tokens that are looked up concurrently. A further one is refused with ``Busy``."""
 MAX_BATCH: Final = 256
-"""Most tokens that one message adds, and most that it removes."""
+"""Maximum number of tokens that one message adds, and that it removes."""
 
 
 class Driver(Protocol):
@@ -57,7 +61,7 @@ class Driver(Protocol):
 
 
 class _Shared:
-    """The grants of ``users`` tokens."""
+    """Parsed grants that several tokens share. ``users`` counts these tokens."""
 
     __slots__ = ("data", "grants", "size", "users")
 
@@ -69,8 +73,7 @@ class _Shared:
 
 
 class _Token:
-    """``shared`` is None while the token is not known to be valid. The server said so at ``index`` of ``history``. ``stream`` is the number
-    of the stream on which it has answered; 0: a response is awaited. ``is_doubted``: the response counts only after a barrier."""
+    """One watched token."""
 
     __slots__ = (
         "accessor_id",
@@ -101,7 +104,7 @@ class _Token:
 
 
 class TokenWatch:
-    """The tokens of a hub. ``history`` is that of its views."""
+    """The watched tokens of a hub. ``history`` tracks the log that the hub follows."""
 
     def __init__(self, driver: Driver, history: History, hold_s: float) -> None:
         self._hold_s = hold_s
@@ -115,7 +118,7 @@ class TokenWatch:
         self._streams = itertools.count(1)
         self._stream = 0
         self._missed_at: float | None = None
-        """When a look-up first found that there is no server; None while there is one."""
+        """When a lookup first found that there is no server; None while there is one."""
         self._as_topics = False
         self._to_add: dict[int, str] = {}
         self._to_remove: list[int] = []
@@ -124,9 +127,9 @@ class TokenWatch:
         self._removed_at = 0
         """The highest index at which a token was found to be gone."""
         self.renewing: set[int] = set()
-        """Tokens of earlier streams about which the present server has said nothing yet."""
+        """The numbers of tokens from earlier streams on which the current server has not reported yet."""
         self.touch: Callable[[str], None] = self._tokens.move_to_end
-        """Notes the use of a token that is known."""
+        """Marks a cached token as recently used."""
         self.on_change: Callable[[str], None] = lambda secret: None
         """Called when what ``look_up`` returned for a secret has changed, or is no longer watched."""
         self.on_removal: Callable[[str], None] = lambda secret: None
@@ -148,9 +151,12 @@ class TokenWatch:
         self._missed_at = None
 
     async def look_up(self, secret: str, *, is_fresh: bool, patience_s: float, holds: bool) -> TokenGrants | None:
-        """What a token may do; None if it is not valid. A token that the server does not know may be new, so that answer is confirmed by a
-        barrier. With ``is_fresh``, every response is. Gives up after ``patience_s``. With ``holds``, it waits up to the hold time, unless a
-        server has already been missing for that long."""
+        """Returns the grants of a token, or None if it is not valid.
+
+        A token that the server does not know may be new, so that response is confirmed by a barrier. With ``is_fresh``, every response is.
+        The lookup gives up after ``patience_s``. With ``holds``, it waits up to ``hold_s`` instead, unless this process has already had no
+        server for that long.
+        """
         token = self._tokens.get(secret)
         if token is None or is_fresh or not token.is_known:
             token = self._begin(secret)
@@ -173,7 +179,7 @@ class TokenWatch:
             self._remove(token)
 
     def forget(self) -> None:
-        """Forgets all that servers have said. Look-ups in progress ask again."""
+        """Forgets everything that servers have reported. Lookups in progress are sent again."""
         self._removed_at = 0
         for token in tuple(self._tokens.values()):
             if not token.askers:
@@ -186,7 +192,7 @@ class TokenWatch:
             self._watch(token)
 
     def open(self, *, as_topics: bool) -> None:
-        """Starts a stream, and asks about all tokens again. ``as_topics``: the server is of version 0.2."""
+        """Starts a stream, and requests all tokens again. ``as_topics`` is for a server of version 0.2, which watches tokens as topics."""
         self._as_topics = as_topics
         self._make_room()
         self._stream = next(self._streams)
@@ -194,7 +200,7 @@ class TokenWatch:
         self.renewing = set(self._to_add)
 
     def close(self) -> None:
-        """Ends the stream. The tokens keep their state."""
+        """Handles the end of the stream. The tokens keep their state."""
         self._stream = 0
         self._to_add.clear()
         self._to_remove.clear()
@@ -208,7 +214,7 @@ class TokenWatch:
         return WatchTokens({number: bounded_secret(self._to_add.pop(number)) for number in numbers}, remove)
 
     def told(self, event: TokenStates) -> None:
-        """Takes what the server says."""
+        """Applies the token states that the server has sent, and wakes the lookups that wait for them."""
         for state in event.states:
             token = self._numbered.get(state.number)
             if token is None:
@@ -228,7 +234,8 @@ class TokenWatch:
         self._make_room()
 
     def _take_state(self, token: _Token, state: TokenState, index: int) -> None:
-        """A server that lags behind this process takes no token back in time, and its word alone brings back none that was removed."""
+        """Stores the state of a token. A lagging server cannot revert a token to an older state, and cannot restore a removed token unless
+        a barrier confirms it."""
         token.stream = self._stream
         is_older = bool(self._history.awaited) and index < token.index
         if is_older and token.history == self._history.name:
@@ -283,7 +290,7 @@ class TokenWatch:
                 self._remove(token)
 
     def _timeout_steps(self, step_s: float, longest_s: float) -> Iterator[float]:
-        """One step, and more while a server is expected."""
+        """Yields the timeout of a lookup in steps: one step, and further ones while a server is expected."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + longest_s
         self._expects_server(clock())  # notes since when the server is missing
@@ -304,7 +311,7 @@ class TokenWatch:
             await self._confirm(token)
 
     async def _answer(self, token: _Token) -> None:
-        """Waits until the present server has answered."""
+        """Waits until the current server has reported on the token. Raises the error that it reports."""
         answered = self._asked[token]
         while token.error is None and not (self._stream and token.stream == self._stream):
             answered.clear()
@@ -343,7 +350,8 @@ class TokenWatch:
         self.on_removal(token.secret)
 
     def _make_room(self) -> None:
-        """Tokens that are being looked up take no place of others, so that a flood of unknown ones displaces none."""
+        """Evicts the least recently used tokens until the limits are met. Tokens that are being looked up do not count, so that a flood of
+        unknown tokens evicts no others."""
         while (kept := len(self._tokens) - len(self._asked)) > MIN_TOKENS and (
             self._bytes - len(self._asked) * TOKEN_BYTES > MAX_BYTES or (self._as_topics and kept > MAX_AS_TOPICS)
         ):

@@ -1,4 +1,4 @@
-"""Remembers why each catalog could not serve this process, so that the error of a request names the real cause. Pure."""
+"""Remembers why each catalog could not serve this process, so that the error of a request names the real cause. Does no I/O."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ class Causes:
         self._errors: dict[str, RostraError] = {}
 
     def note(self, address: str, error: RostraError) -> None:
-        """Takes the latest failure of a catalog."""
+        """Records the latest failure of a catalog."""
         self._errors.pop(address, None)
         self._errors[address] = error
 
     def begin(self, address: str) -> None:
-        """Takes note of an attempt, which may never end."""
+        """Records a connection attempt, so that one that never completes also appears in the error."""
         self._errors.setdefault(address, Unavailable("no answer yet"))
 
     def clear(self) -> None:
@@ -27,8 +27,8 @@ class Causes:
         self._errors.clear()
 
     def error(self, addresses: Collection[str]) -> NoLeader | NoPath:
-        """Returns the error for a request that none of these catalogs served. What a catalog said about the leader comes first: without
-        a majority, most servers cannot be reached, and the cause is still that there is no leader."""
+        """Returns the error for a request that none of these catalogs served. A catalog's report that there is no leader takes precedence:
+        without a quorum, most servers are unreachable, but the cause is still the missing leader."""
         failures = [(address, error) for address, error in reversed(self._errors.items()) if address in addresses]
         for _, error in failures:
             if isinstance(error, NoLeader):
@@ -40,6 +40,6 @@ class Causes:
 
 
 def _describe(address: str, error: RostraError) -> str:
-    """Names no path of a socket, because every client can read the text."""
+    """Describes the failure of one catalog. Omits the path of a Unix socket, because every client can read the text."""
     name = address if ":" in address and not address.startswith("unix:") else "the catalog role of this node"
     return f"{name} cannot be reached: {error.why}" if isinstance(error, NotConnected) else f"{name}: {error}"

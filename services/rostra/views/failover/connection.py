@@ -1,4 +1,8 @@
-"""The time for which a hub uses one server. The Write stream and all other calls go to that server, and end with it."""
+"""Ties gRPC calls to the server that the hub currently uses, so that they are cancelled when it fails over.
+
+The hub receives this process's catalog data from one server, over a Watch stream. The Write stream and all other calls go to the same
+server.
+"""
 
 from __future__ import annotations
 
@@ -24,21 +28,26 @@ WHY: Final = {
 
 
 class Connection:
-    """``watch_id`` names the Watch stream at that server, and ``server`` is its node."""
+    """The period in which the hub uses one server. ``watch_id`` identifies the Watch stream at that server, and ``server`` is its node."""
 
     def __init__(self, upstream: Upstream, watch_id: int = 0, server: Identity | None = None) -> None:
         self.upstream = upstream
         self.watch_id = watch_id
         self.server = server or Identity("", "", "")
         self._calls: dict[asyncio.Timeout, tuple[Reason, float, bool]] = {}
+        """The calls in progress: the timeout that cancels each, and the arguments that it passed to ``follow``."""
         self._reason: Reason | None = None
+        """Why the hub left the server; None until then."""
 
     async def follow(
         self, response: Awaitable[T], ends_at: Reason, repeatable_until: float = -math.inf, *, outlasts_choice: bool = False
     ) -> T:
-        """Returns the response of a call. Raises ``Unavailable`` if the hub leaves the server for the reason ``ends_at`` or a higher one,
-        or for any reason before ``repeatable_until``. A paused server keeps its connections, so the call would not end by itself.
-        With ``outlasts_choice``, the call continues if the hub only prefers another server."""
+        """Awaits the response of a call, and cancels the call if the hub leaves the server. A paused server keeps its connections open, so
+        the call would otherwise hang.
+
+        Raises ``Unavailable`` if the hub leaves for a reason at least as severe as ``ends_at``, or for any reason before the time
+        ``repeatable_until``. With ``outlasts_choice``, the call continues if the hub only prefers another server.
+        """
         timeout = asyncio.timeout(None)
         try:
             async with timeout:
@@ -53,6 +62,7 @@ class Connection:
             del timeout  # it would form a cycle with a cancelled task, which keeps this frame
 
     def end(self, reason: Reason) -> None:
+        """Records why the hub leaves the server, and cancels the calls to which that reason applies."""
         self._reason, now = reason, asyncio.get_running_loop().time()
         for timeout, (ends_at, repeatable_until, outlasts_choice) in tuple(self._calls.items()):
             if outlasts_choice and reason is Reason.CHOICE:

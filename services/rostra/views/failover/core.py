@@ -1,10 +1,14 @@
-"""Decides which server a hub uses, when it leaves it, and how long it pauses (docs/design/failover.md). Pure.
+"""Decides which server a hub uses, when it fails over, and how long it backs off (docs/design/failover.md). Has no clock and does no I/O.
 
-*Make before break.* A server that is silent, behind or late is only in *doubt*. The hub keeps it, and makes an *attempt* at another one: it
-opens a stream and reads the first report. It moves if that server is fresh, and drops the attempt if its own server recovers first.
-A *round* asks each other server once. If none is fresh, the best one that answered is used.
+The hub receives this process's catalog data over a stream from one server. The server sends regular *reports*: heartbeats that say how
+fresh its state is. The hub *suspects* a server that is silent (a report is overdue), behind (its reports show a fault) or late (a request
+has waited too long).
 
-The driver tells what happens and calls ``step``. Then it keeps a stream to ``server`` and to each of ``attempts``, and closes all others.
+*Make before break.* The hub keeps a suspected server, and makes an *attempt* at another one: it opens a stream and reads the first report.
+It moves if that server is fresh, and drops the attempt if its own server recovers first. A *round* tries each other server once. If none is
+fresh, the best one that responded is used. Without a suspicion, the hub moves only to rebalance.
+
+The driver reports events and calls ``step``. Then it keeps a stream to ``server`` and to each of ``attempts``, and closes all others.
 """
 
 from __future__ import annotations
@@ -24,11 +28,15 @@ from rostra.views.failover.preference import Preference
 from rostra.views.limits import HubLimits
 
 MAX_BACKOFF: Final = 4
-"""The timeout doubles with each doubt, up to this factor. A request then still reaches two other servers within the hold time."""
+"""The timeout doubles with each suspicion, up to this factor. A request then still reaches two other servers within the time that it waits
+for a leader."""
 
 
 class Reason(enum.IntEnum):
-    """Why a hub leaves its server; ``connection`` has the words. The higher, the less a call to that server is worth waiting for."""
+    """Why a hub leaves its server, in order of severity: the higher, the less a call to that server is worth waiting for.
+
+    ``ENDED`` means that the stream has closed, and ``CHOICE`` that the hub rebalances to a server that it prefers.
+    """
 
     ENDED, CHOICE, LATE, BEHIND, SILENT = range(5)
 
@@ -39,24 +47,24 @@ class State(enum.Enum):
     SEARCHING = enum.auto()
     """It has no server, and makes attempts."""
     STAYING = enum.auto()
-    """It has a server, and no doubt. The only attempt may be a move by choice."""
+    """It has a server that it does not suspect. The only possible attempt is one to rebalance."""
     DOUBTING = enum.auto()
-    """It keeps a server that is silent, behind or late, and makes attempts."""
+    """It suspects that its server is silent, behind or late. It keeps that server, and makes attempts."""
 
 
 class Demand(Struct, frozen=True, kw_only=True):
-    """What the hub needs."""
+    """The current load on the hub, which decides how urgently it needs a server."""
 
     is_idle: bool = False
     """No request has used the hub for a while."""
     waits: bool = False
-    """Something waits for a server."""
+    """A request or a background task waits for a server."""
     asked_at: float = math.inf
-    """Since when a barrier is pending, during which the server reports often."""
+    """When the pending read barrier was sent. While one is pending, the server reports more often."""
     oldest_at: float = math.inf
     """Since when the oldest barrier or write waits."""
     may_choose: bool = True
-    """A move would cost little."""
+    """A move would cost little, because the hub has few topics to resume."""
 
     @property
     def is_urgent(self) -> bool:
@@ -69,7 +77,7 @@ class Attempt(Struct):
 
     began_at: float
     is_fresh: bool = False
-    """Its first report showed a leader, a recent contact, and no hindrance."""
+    """Its first report showed a known leader, recent contact with that leader, and nothing that prevents serving."""
     applied_index: int | None = None
     """The index in that report; None until it has come."""
 
@@ -87,41 +95,41 @@ class Failover:
         self.reason = Reason.ENDED
         """Why the hub left, or is about to leave, its last server."""
         self.is_lost = False
-        """``server`` owes a report for the longest timeout, so requests cannot count on it. It is still kept."""
+        """A report of ``server`` is overdue by the longest timeout, so requests cannot count on it. Its stream is still kept."""
         self.is_exhausted = False
         """All other servers were tried, and none was fresh."""
         self.has_choice = False
-        """Another server answered in the last round."""
+        """Another server responded in the last round."""
         self.heard_at = 0.0
         """When ``server`` last sent anything, plus the time in which this process did not run."""
         self.moved_at = -math.inf
-        """When the hub began to use ``server``."""
+        """When the hub started to use ``server``."""
 
         self._limits = limits
         """The timeouts."""
         self._longest_s = MAX_BACKOFF * limits.timeout_s
         """The timeout for silence after all doublings."""
         self._lot = rng.random()
-        """This hub's share of the random time that idle hubs wait; from 0 to 1."""
+        """A random factor from 0 to 1, which scales the delay before this hub fails over while idle."""
         self._backoff = 1
-        """The present factor of the timeouts; from 1 to ``MAX_BACKOFF``."""
+        """The current factor of the timeouts; from 1 to ``MAX_BACKOFF``."""
         self._retry = BackOff(rng)
         """The pauses after broken streams."""
         self._preference = Preference(limits, rng)
-        """The server that the hub likes best."""
+        """Chooses the server to rebalance to."""
         self._chosen = ""
-        """The target of a move by choice; empty if none is due."""
+        """The address of the server to rebalance to; empty if no move is due."""
 
         self._report = Contact()
         """The last report of ``server``."""
         self._behind_at: float | None = None
-        """When ``server`` comes into doubt, because its reports show a fault. None while they show none."""
+        """When ``server`` becomes suspect because its reports show a fault. None while they show none."""
         self._active_at = -math.inf
         """When the hub last ceased to be idle. A report was due then."""
         self._doubted_at = -math.inf
-        """The last step in which the hub was searching or doubting. Pauses and timeouts become short again some time after it."""
+        """The last step in which the hub was searching or suspecting. Pauses and timeouts become short again some time after it."""
         self._pause_until = -math.inf
-        """No attempt begins before this time, because a stream has broken."""
+        """No attempt starts before this time, because a stream has broken."""
         self._round_ended_at = -math.inf
         """When a round last found servers, but no fresh one. The next round waits for a timeout after it."""
         self._tried: set[str] = set()
@@ -130,11 +138,11 @@ class Failover:
         """When each server was last tried or left. The one with the oldest time is tried first."""
 
     def heard(self, now: float) -> None:
-        """Takes note of any message of ``server``."""
+        """Records the arrival of any message from ``server``."""
         self.heard_at = now
 
     def reported(self, report: Contact, now: float) -> bool:
-        """Takes a report of ``server``. Returns whether it is news for ``step``."""
+        """Records a report of ``server``. Returns whether it may change the result of ``step``."""
         before = (self._behind_at, self._report.leader_address)
         self._report = report
         grace_s = min(self._grace_s(report), max(0.0, self._limits.election_s - report.last_contact_ms / 1000))
@@ -145,13 +153,13 @@ class Failover:
         return before != (self._behind_at, report.leader_address)
 
     def answered(self, address: str, report: Contact) -> None:
-        """Takes the first report of an attempt."""
+        """Records the first report of an attempt."""
         attempt = self.attempts[address]
         attempt.is_fresh = report.known_leader and not report.hindrance and report.last_contact_ms < 1000 * self._limits.election_s
         attempt.applied_index = report.applied_index
 
     def failed(self, address: str, now: float) -> None:
-        """Takes the end of the stream of ``server`` or of an attempt."""
+        """Records that the stream to ``server``, or that of an attempt, has failed."""
         self._drop(address, now)
         self._pause_until = now + self._retry.next_delay_s()
         if address == self.server:
@@ -161,18 +169,21 @@ class Failover:
             self._round_ended_at = -math.inf
 
     def woke(self, now: float) -> None:
-        """Takes note that the hub is no longer idle. It asks for a report, which is therefore due now."""
+        """Records that the hub is no longer idle. It requests a report, which is therefore due now."""
         self._active_at = now
 
     def delayed(self, since: float, now: float) -> None:
-        """Takes note that this process could not make a step that was due. That time says nothing about the server."""
+        """Records that this process stalled and missed a step that was due at ``since``. That time does not count as silence of the
+        server."""
         self.heard_at = min(now, self.heard_at + max(0.0, now - since))
 
     def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
-        """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
+        """Updates ``server`` and ``attempts``, and returns when the next step is due if nothing happens before. ``addresses`` are the known
+        servers, and ``population`` is roughly how many processes choose among them."""
         lost_at = self._report_due(demand) + self._longest_s if self.server else math.inf
         self.is_lost = now >= lost_at
-        # Only gossip or the connection ends an attempt: a timer would throw away what a busy server has done for it.
+        # An attempt is dropped only if gossip removes its server or its connection fails. A timeout would waste the work that a busy server
+        # has already done for it.
         for address in self.attempts.keys() - addresses:
             self._drop(address, now)
         next_at, reason = self._doubt(now, demand) if self.server else (now, self.reason)
@@ -199,14 +210,14 @@ class Failover:
         return self._limits.election_s if report.known_leader else 2 * self._limits.timeout_s
 
     def _beside_s(self, demand: Demand) -> float:
-        """Returns how long an attempt may be pending before another one begins."""
+        """Returns how long an attempt may be pending before another one starts in parallel."""
         return self._timeout_s(demand) * self._backoff if demand.is_urgent else self._limits.idle_report_s
 
     def _rank(self, address: str) -> bytes:
         return self._preference.rank(address)
 
     def _wanted(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
-        """Returns the target of a move by choice; empty if none is due."""
+        """Returns the address of the server to rebalance to, or an empty string if no move is due."""
         wanted = self._preference.wanted(now, addresses, self._report.leader_address, population)
         return wanted if demand.may_choose else ""
 
@@ -214,18 +225,23 @@ class Failover:
         return max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
 
     def _spread_s(self, demand: Demand) -> float:
-        """A server announces rare reports if it has many idle hubs. They lose it together, but must not come to the next one together."""
+        """Returns the random delay before an idle hub fails over.
+
+        A server announces a long report interval if it has many idle hubs. They all lose it at the same time, but must not all connect to
+        the next server at the same time.
+        """
         return 1.5 * self._lot * max(0.0, self._interval_s() - IDLE_REPORT_S) if demand.is_idle and not demand.waits else 0.0
 
     def _back_off(self) -> None:
         self._backoff = min(2 * self._backoff, MAX_BACKOFF)
 
     def _report_due(self, demand: Demand) -> float:
+        """Returns when the next report of ``server`` is due."""
         announced = self.heard_at + self._interval_s()
         return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
 
     def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
-        """When the server is in doubt, unless it recovers before, and why. A server that was behind or late first may be silent by now."""
+        """Returns when the server becomes suspect unless it recovers, and why. Once the server is silent, that reason takes precedence."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
         silent_at += self._silence_s(demand) + self._spread_s(demand)
         behind_at = math.inf if self._behind_at is None else self._behind_at + self._spread_s(demand)
@@ -240,7 +256,7 @@ class Failover:
         self._preference.lost(address, now)
 
     def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
-        """Nothing is in doubt. Only a move by choice may be attempted."""
+        """Takes a step while the server is not suspected. The only possible attempt is one to rebalance."""
         dropped: Mapping[str, Attempt] = {}
         if self.attempts and self.state is State.DOUBTING:  # the server was slow, not dead
             dropped, self.attempts = self.attempts, {}
@@ -266,7 +282,8 @@ class Failover:
             self._drop(self._chosen, now)
 
     def _race(self, now: float, addresses: Sequence[str], demand: Demand) -> float:
-        """There is no server, or it is in doubt. Returns the time of the next step."""
+        """Takes a step while there is no server or it is suspected: moves to a fresh server, starts another attempt, or finishes the round.
+        Returns the time of the next step."""
         if winner := next((address for address, attempt in self.attempts.items() if attempt.is_fresh), ""):
             if self.server:
                 self._back_off()
@@ -284,7 +301,8 @@ class Failover:
         return now if has_news else now + self._timeout_s(demand)
 
     def _next_attempt_at(self, demand: Demand) -> float:
-        """After a failure, after a round in which no server was fresh, and beside an attempt that has no response yet."""
+        """Returns when the next attempt may start. It is delayed after a failure, after a round in which no server was fresh, and while
+        another attempt has no response yet."""
         timeout_s, spread_s = self._timeout_s(demand) * self._backoff, self._spread_s(demand)
         beside = (self.attempts[address].began_at + self._beside_s(demand) for address in self._pending())
         return max(self._pause_until + 2 * spread_s, self._round_ended_at + timeout_s + spread_s, *beside)
@@ -293,7 +311,7 @@ class Failover:
         return [address for address, attempt in self.attempts.items() if attempt.applied_index is None]
 
     def _end_round(self, now: float) -> None:
-        """No server is fresh. One that lags is better than none, or than one that lags more."""
+        """Finishes a round in which no server was fresh. Moves to the one that lags least, if that is better than the current one."""
         responses = {address: each.applied_index for address, each in self.attempts.items() if each.applied_index is not None}
         if best := self._least_behind(responses):
             self._move(best, now)
@@ -306,7 +324,7 @@ class Failover:
             self._back_off()
 
     def _least_behind(self, responses: Mapping[str, int]) -> str:
-        """Returns the server to move to, by the applied indexes; empty to stay."""
+        """Returns the server to move to, or an empty string to stay. ``responses`` has the applied index of each server that responded."""
         best = max(responses, key=responses.__getitem__, default="")
         if not (best and self.server) or self.reason is Reason.SILENT:
             return best

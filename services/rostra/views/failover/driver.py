@@ -1,4 +1,8 @@
-"""The asyncio shell of ``failover``: has a task for each stream that it wants, and one timer."""
+"""Runs the hub's failover on asyncio: opens and closes the streams that ``core.Failover`` selects, with one task for each, and one timer.
+
+The hub receives catalog data over a Watch stream from one server. If it suspects that server, it opens streams to others (*attempts*), and
+judges each by its first *report*: the heartbeat in which a server says how fresh its state is.
+"""
 
 from __future__ import annotations
 
@@ -27,14 +31,14 @@ log = logging.getLogger("rostra.views")
 
 
 class Watcher(Protocol):
-    """What uses the streams."""
+    """The component that creates the Watch streams, and consumes the one that is chosen."""
 
     def demand(self, now: float) -> Demand: ...
 
     def new_stream(self, upstream: Upstream) -> WatchStream: ...
 
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
-        """Raises if the server, which has said Hello, must not be used."""
+        """Raises if the server must not be used, judging by its Hello message."""
         ...
 
     async def first_report(self, stream: WatchStream) -> Contact:
@@ -56,7 +60,11 @@ async def receive_report(stream: WatchStream) -> Contact:
 
 
 class FailoverDriver:
-    """``connection`` is None while no server can be counted on, which has been so since ``lost_at`` (None: there never was one)."""
+    """Keeps the hub connected to a server.
+
+    ``connection`` is None while there is no usable server. ``lost_at`` is then the time at which the last one was lost, or None if there
+    never was one.
+    """
 
     def __init__(self, upstreams: Upstreams, watcher: Watcher, limits: HubLimits, rng: random.Random, home: Home | None = None) -> None:
         self.failover = Failover(limits, rng) if home is None else HomeFailover(limits, rng, home.upstream.address)
@@ -66,7 +74,7 @@ class FailoverDriver:
         self.lost_at: float | None = None
         self.reconnects = 0
         self.stream_errors: type[Exception] = RostraError
-        """The errors that end only one stream. Any other one ends ``run``."""
+        """The errors that close only one stream. Any other error is raised by ``run``."""
         self._is_alarmed = False
         """Whether the next message of the server may change a decision."""
         self._upstreams = upstreams
@@ -83,23 +91,23 @@ class FailoverDriver:
         self._served: tuple[Upstream, WatchStream] | None = None
 
     def wake(self) -> None:
-        """Asks for a step, because something has happened."""
+        """Schedules a step of the failover immediately, because something has happened."""
         self._due_at = min(self._due_at, asyncio.get_running_loop().time())
         self._due.set()
 
     def heard(self, now: float) -> None:
-        """Takes note of any message of the server."""
+        """Records the arrival of any message from the server."""
         self.failover.heard(now)
         if self._is_alarmed:
             self.wake()
 
     def reported(self, report: Contact, now: float) -> None:
-        """Takes a report of the server."""
+        """Records a report of the server."""
         if self.failover.reported(report, now):
             self.wake()
 
     def step_soon(self) -> None:
-        """Most requests are answered before this step, so a stream of them costs only a few steps."""
+        """Schedules a step after a short delay. Most requests complete before then, so a series of requests costs only a few steps."""
         if not self._is_ticking:
             self._is_ticking = True
             asyncio.get_running_loop().call_later(self._tick_s, self.wake)
@@ -110,7 +118,7 @@ class FailoverDriver:
         return self.connection
 
     def error(self) -> RostraError:
-        """Why there is no connection."""
+        """Returns the error that explains why there is no connection."""
         addresses = [candidate.address for candidate in self._upstreams.candidates()]
         return self.causes.error(addresses) if addresses else NoServers(self._upstreams.sought())
 
@@ -131,13 +139,14 @@ class FailoverDriver:
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _step(self, now: float) -> float:
+        """Runs one step of the failover, and opens and closes streams to match it. Returns the time of the next step."""
         failover, demand = self.failover, self._watcher.demand(now)
         candidates = {candidate.address: candidate for candidate in self._upstreams.candidates()}
         next_at = failover.step(now, tuple(candidates), self._upstreams.population(), demand)
         for task in [task for task in self._tasks if task.done()]:
             self._tasks.remove(task)
             if not task.cancelled():
-                task.result()  # a fault of this program ends the hub
+                task.result()  # re-raises a bug, which stops the hub
         for address in self._streams.keys() - {failover.server, *failover.attempts}:
             self._streams.pop(address)[0].cancel()
         for address in failover.attempts.keys() - self._streams.keys():
@@ -151,7 +160,7 @@ class FailoverDriver:
         if self._served is not None and self._served[0].address == failover.server and failover.is_lost != (self.connection is None):
             self._connect(None if failover.is_lost else self._served, Reason.SILENT)
         self._is_alarmed = bool(failover.attempts) or failover.is_lost
-        # Gossip does not wake this driver, nor does a request that goes on waiting.
+        # Poll in these cases, because neither a change in gossip nor a request that keeps waiting wakes this driver.
         self._is_ticking = demand.is_urgent or not candidates
         return min(next_at, now + (self._tick_s if self._is_ticking else math.inf if demand.is_idle else REPORT_S))
 
@@ -205,7 +214,7 @@ class FailoverDriver:
             self._connect(None, reason)
 
     def _connect(self, served: tuple[Upstream, WatchStream] | None, reason: Reason) -> None:
-        """Begins a connection, or ends the present one for that reason."""
+        """Publishes a connection for the given stream. With None, closes the current connection for ``reason``."""
         if served is not None:
             self.connection, self.lost_at = Connection(served[0], served[1].watch_id, served[1].server), None
             self._connected.set()

@@ -1,4 +1,5 @@
-"""Tracks whether a hub uses its server's own catalog, or has fallen back to another server."""
+"""Tracks whether a role that runs as a separate process on a server uses that server's own catalog (its *home*), or has fallen back to
+another server."""
 
 from __future__ import annotations
 
@@ -10,16 +11,16 @@ from rostra.views.failover.upstreams import Upstream
 
 
 class Home:
-    """``upstream`` is the configured catalog."""
+    """The home catalog of a hub, and the catalog that is in use. ``upstream`` is the configured home."""
 
     def __init__(self, upstream: Upstream) -> None:
         self.upstream = upstream
         self.has_answered = False
         """Whether the configured catalog has ever accepted this process."""
         self.node = ""
-        """The node of the configured catalog, once it has answered."""
+        """The node of the configured catalog, once it has responded."""
         self.in_use = Connection(upstream)
-        """The last catalog that the hub chose. Unlike the hub's connection, it lasts until there is another one."""
+        """The last catalog that the hub chose. Unlike the hub's connection, it stays set until another catalog is chosen."""
         self.on_move: Callable[[], None] = lambda: None
 
     @property
@@ -27,7 +28,7 @@ class Home:
         return self.in_use.upstream.address != self.upstream.address
 
     def use(self, upstream: Upstream, reason: Reason) -> None:
-        """Takes the catalog that the hub has connected to, and its reason for leaving the previous one."""
+        """Records the catalog that the hub has connected to, and its reason for leaving the previous one."""
         if upstream.address != self.in_use.upstream.address:
             self.in_use.end(reason)
             self.in_use = Connection(upstream)

@@ -1,4 +1,9 @@
-"""The failover of a server's separate dns, gateway or local (docs/design/failover.md#a-servers-own-services). Pure."""
+"""The failover rules for a dns, gateway or local role that runs as a separate process on a server
+(docs/design/failover.md#a-servers-own-services).
+
+Such a process prefers its *home*, the catalog of the same server, and uses other servers only while home is faulty. This module overrides
+the rules in ``core``, and does no I/O. A *report* is the heartbeat in which a server says how fresh its state is.
+"""
 
 from __future__ import annotations
 
@@ -13,14 +18,17 @@ from rostra.views.limits import HubLimits
 
 
 class HomeFailover(Failover):
-    """Uses the catalog at ``home`` whenever it is fresh. It leaves later than a client, because a move ends the streams of applications.
-    It searches faster, because a cluster has too few such processes to overload a server."""
+    """Uses the catalog at ``home`` whenever it is fresh.
+
+    It fails over later than a client agent, because a move closes the streams of applications. It searches faster, because a cluster has
+    too few such processes to overload a server.
+    """
 
     def __init__(self, limits: HubLimits, rng: random.Random, home: str) -> None:
         super().__init__(limits, rng)
         self._home = home
         self._needed_index = 0
-        """The applied index of ``server`` when the last attempt to return began."""
+        """The applied index of ``server`` when the last attempt to return home started. Home must have reached it."""
 
     def answered(self, address: str, report: Contact) -> None:
         super().answered(address, report)
@@ -45,7 +53,8 @@ class HomeFailover(Failover):
         return self._limits.election_s
 
     def _grace_s(self, report: Contact) -> float:
-        """Waits less after a rare report, because the fault may be seconds old. Only the loss of the leader is reported immediately."""
+        """Returns how long a reported fault is tolerated. That is shorter if reports are infrequent, because the fault may be seconds old.
+        Only the loss of the leader is reported immediately."""
         return 1.5 * REPORT_S if report.next_within_ms and report.known_leader else self._limits.election_s
 
     def _beside_s(self, demand: Demand) -> float:
@@ -58,20 +67,23 @@ class HomeFailover(Failover):
         return b"" if address == self._home else super()._rank(address)
 
     def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
-        """Returns the most serious reason, because all three have the same timeout."""
+        """Returns when the server becomes suspect, and the most severe reason that applies, because all three reasons have the same
+        timeout."""
         doubt_at, reason = super()._doubt(now, demand)
         if self.is_lost:
             return doubt_at, Reason.SILENT
         return doubt_at, reason if self._behind_at is None else max(reason, Reason.BEHIND)
 
     def _wanted(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
-        """Waits longer after a late response, because no report shows when that fault is over."""
+        """Returns ``home`` if it is time to try it again. The pause is longer after a late response, because no report shows when that
+        fault is over."""
         pause_s = self._limits.rebalance_s if self.reason is Reason.LATE else REPORT_S
         self._needed_index = self._report.applied_index
         return self._home if now >= self._used_at.get(self._home, -math.inf) + pause_s else ""
 
     def _least_behind(self, responses: Mapping[str, int]) -> str:
-        """Prefers the server's own copy during a loss of quorum, when operators save and compare the copies."""
+        """Returns the server to move to if none is fresh. Prefers home, because operators save and compare each server's own copy during a
+        loss of quorum."""
         if self.server == self._home and self.reason is not Reason.SILENT:
             return ""
         if self._home in responses and (not self.server or responses[self._home] >= self._report.applied_index):

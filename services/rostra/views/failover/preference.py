@@ -1,7 +1,8 @@
-"""The server that a hub prefers while nothing is wrong (docs/design/failover.md#voluntary-server-changes). Each hub decides alone. Pure.
+"""Chooses the server that a hub prefers while all servers are healthy (docs/design/failover.md#voluntary-server-changes).
 
-Some hubs have a seat on the leader, where reads and writes take one hop less. The others rank the servers by rendezvous hashing, so a new
-server gets its share of the fleet, and nobody else moves.
+Each process has one hub, which receives catalog data from one server. Each hub decides alone, and this module does no I/O. A few randomly
+chosen hubs prefer the leader, where reads and writes take one hop less. The others rank the servers by rendezvous hashing, so a new server
+gets its share of the hubs, and no other hub moves.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ from rostra.views.limits import HubLimits
 
 
 class Preference:
+    """The preferred server of one hub, and the time from which the hub should use it."""
+
     def __init__(self, limits: HubLimits, rng: random.Random) -> None:
         self._limits, self._rng, self._lot, self._key = limits, rng, rng.random(), rng.randbytes(8)
         self._preferred, self._losses, self._due = "", 0, 0.0
@@ -22,14 +25,15 @@ class Preference:
         return rank(self._key, address)
 
     def wanted(self, now: float, addresses: Sequence[str], leader: str, population: int) -> str:
-        """Returns the server that the hub should have by now; empty: any."""
+        """Returns the address of the preferred server, or an empty string if any server will do for now. ``population`` is roughly the
+        number of hubs in the cluster."""
         has_seat = leader in addresses and population and self._lot * population < self._limits.leader_seats
         if (preferred := leader if has_seat else min(addresses, key=self.rank, default="")) != self._preferred:
             self._preferred, self._losses, self._due = preferred, 0, now + self._rng.uniform(0.0, self._limits.rebalance_s)
         return preferred if now >= self._due else ""
 
     def lost(self, address: str, now: float) -> None:
-        """The hub returns later each time: the server may be out of reach for this process only."""
+        """Delays the return to the preferred server, longer after each loss: the server may be unreachable only from this process."""
         if address == self._preferred:
             self._losses = min(self._losses + 1, 3)
             self._due = now + self._limits.rebalance_s * 4**self._losses * self._rng.uniform(0.5, 1.0)

@@ -1,4 +1,4 @@
-"""The catalogs that a hub may connect to."""
+"""The catalogs (*upstreams*) from which a process may receive its copy of the catalog data. The process's hub chooses one of them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from msgspec import Struct
 
 
 class Upstream(Struct, frozen=True):
-    """A catalog. ``address`` identifies it, also in logs. The source of the upstream owns the channel. ``check_cluster`` takes the
-    cluster ID from the Hello of a catalog of this datacenter, and raises if this node does not belong to that cluster."""
+    """A catalog. ``address`` identifies it, also in logs. The source of the upstream owns the channel. ``check_cluster`` receives the
+    cluster ID that a catalog of this datacenter announces, and raises if this node does not belong to that cluster."""
 
     address: str
     channel: aio.Channel
@@ -21,8 +21,8 @@ class Upstream(Struct, frozen=True):
 class Upstreams(Protocol):
     """Source of candidates: the servers in the gossip member list, a fixed list, or the catalog of the same process.
 
-    The hub asks regularly, so changes need no notification. A working stream is kept even if its server is no longer listed, because gossip
-    can be wrong about a server that answers.
+    The hub polls it regularly, so changes need no notification. A working stream is kept even if its server is no longer listed, because
+    gossip can be wrong about a server that responds.
     """
 
     def candidates(self) -> Sequence[Upstream]:

@@ -1,4 +1,4 @@
-"""The messages of ``WatchServiceInstances``, and the response of ``ListServiceInstances``, from the states of a view."""
+"""Builds the messages of ``WatchServiceInstances``, and the response of ``ListServiceInstances``, from this process's copy of a service."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class ServiceReader(Protocol):
     """Reads one service for one call."""
 
     is_cut_off: bool
-    """Whether the last state is that of a stale watch which may be missing changes."""
+    """Whether this is a stale watch that may be missing changes, as of the last state."""
 
     async def next(self) -> ServiceState:
         """Returns the service: first as fresh as requested, then after each change of the service or of the permissions."""

@@ -1,6 +1,9 @@
-"""The encoded instances that a request selects from a view.
+"""Filters and encodes the instances of a service for gRPC responses.
 
-The view encodes each instance once. A list only refers to these fragments, and equal requests share one list until the view changes.
+The source is a *view*, this process's copy of the service. The view caches each encoded instance (a *fragment*). A list only refers to
+these fragments, and equal requests share one list until the view changes.
+
+In *report mode*, access control logs missing permissions instead of enforcing them.
 """
 
 from __future__ import annotations
@@ -32,13 +35,13 @@ from rostra.views.view import View
 
 ASK_FOR_PARTS: Final = 'set "in_parts", and join the messages until "more" is unset'
 RECENT_LISTS: Final = 4
-"""Lists that a view keeps while no call uses them, for repeated reads."""
+"""How many lists a view keeps for repeated reads while no call uses them."""
 SHORT_REQUEST_BYTES: Final = 512
 """The list of a longer request is not kept, because its selection would stay in memory too."""
 MAX_REPORTED_TOKENS: Final = 64
-"""Tokens that a view remembers in report mode. Others are checked again."""
+"""How many tokens a view remembers as checked in report mode. Others are checked again."""
 STEP_FRAGMENTS: Final = 128
-"""Fragments that are measured for a page at a time."""
+"""How many fragments are added to a page at a time."""
 
 InstancesRequest: TypeAlias = catalog_pb2.ListServiceInstancesRequest | catalog_pb2.WatchServiceInstancesRequest
 
@@ -72,7 +75,7 @@ class Selection(Struct, frozen=True):
 
     @classmethod
     def of(cls, request: InstancesRequest, schema: Schema) -> Selection:
-        """Raises ``BadRequest`` for an invalid filter."""
+        """Returns the selection of a request. Raises ``BadRequest`` for an invalid filter."""
         return cls(
             Conditions.of(request.tags, request.node_meta.items(), passing_only=request.passing_only),
             compile_filter(request.options.filter, schema) if request.options.filter else None,
@@ -93,7 +96,7 @@ class Fragment(Struct, frozen=True, gc=False):
 
 
 class InstanceList:
-    """One selection of one state of a view. Await ``complete`` before any other use."""
+    """The instances that one selection yields from one state of a view. Await ``complete`` before any other use."""
 
     def __init__(self, state: ServiceState, selection: Selection) -> None:
         self.contents: Sequence[bytes] = ()
@@ -119,7 +122,8 @@ class InstanceList:
             assert self._steps is None, "the selection failed in another call"
 
     def _select(self, view: View, selection: Selection, caller: Caller | None) -> Iterator[None]:
-        """Permissions come first, or a filter could reveal the content of hidden instances."""
+        """Selects the instances, and yields after each one. Permissions are checked first, or a filter could reveal the content of hidden
+        instances."""
         admits, match = selection.conditions.admits, selection.match
         for entry, fragment in view.rendered(_without_outputs if selection.without_outputs else _with_outputs):
             instance = cast("ServiceInstance", entry.value)
@@ -211,7 +215,8 @@ def _with_outputs(entry: Entry) -> Fragment:
 
 
 def _without_outputs(entry: Entry) -> Fragment:
-    """A new output also raises the index of its check, so ``content`` covers neither. It is a digest, to save a copy."""
+    """Encodes an instance without check outputs. A new output also raises the index of its check, so ``content`` covers neither the output
+    nor that index. ``content`` is a digest, to save a copy."""
     key, message = _converted(entry)
     checks = message.instances[0].checks
     for check in checks:

@@ -1,6 +1,8 @@
-"""Decides when the node list answers lookups of single nodes (docs/design/dns.md#node-names). Pure.
+"""Decides when lookups of single nodes are served from the list of all nodes (docs/design/dns.md#node-names). Does no I/O.
 
-A released list does not serve in an outage. So the list stays pinned until each name that it has answered has a kept response of its own.
+Each lookup normally costs a request to the server, whose response is cached for outages. After many distinct names, it is cheaper to
+subscribe to the list. But a list that the hub has released is not served during an outage. So the list stays *pinned* (protected from
+release) until each name that it has served has a cached response of its own.
 """
 
 from __future__ import annotations
@@ -16,9 +18,9 @@ from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
 
 MIN_NAMES: Final = 32
-"""Fewer distinct names never subscribe to the list."""
+"""The list is never subscribed for fewer distinct names than this."""
 NODES_PER_NAME: Final = 8
-"""One question costs about as much as this many entries of the list."""
+"""One lookup at the server costs about as much as this many entries of the list."""
 BATCH: Final = 32
 """Maximum number of names that are fetched at a time before a list is released. Other reads wait behind no more than these."""
 
@@ -33,10 +35,10 @@ class NodeNames:
         self._asked_at: dict[str, float] = {}
         """The recent names that were looked up without a list."""
         self._answered: dict[TopicSubscription, set[str]] = {}
-        """The pinned lists, with the existing names that each has answered."""
+        """The pinned lists, with the existing names that each has served."""
 
     def list_for(self, node: Topic, now: float) -> TopicSubscription | None:
-        """Returns the list if it may answer for this node, whose name is in lower case. Subscribes to it after enough distinct names."""
+        """Returns the list if it can serve this node, whose name is in lower case. Subscribes to the list after enough distinct names."""
         topic = Topic(TopicKind.NODES, "", node.visible_set)
         nodes = self._subscriptions.get(topic, now)
         if nodes is None:
@@ -58,7 +60,7 @@ class NodeNames:
         self._asked_at[name] = now
         if len(self._asked_at) >= MIN_NAMES and len(self._asked_at) * NODES_PER_NAME >= self._population():
             self._asked_at.clear()
-            with suppress(Busy):  # without room for the list, each name remains a question
+            with suppress(Busy):  # without room for the list, each name is still requested separately
                 self._subscriptions.get_or_add(topic, now)
 
     def due(self, now: float) -> list[Topic]:

@@ -1,6 +1,7 @@
-"""Reads of one service or node that wait for the server without a task or a timer of their own.
+"""Tracks pending one-shot reads: reads of one service or node that the server responds to once, without a subscription.
 
-The usual read is answered within milliseconds. Any other one goes on in a task, which has the time limits and the kept responses.
+Most get their response within milliseconds, so they wait without a task or a timer of their own. A read that is late, or whose response is
+not fresh enough, continues in a task, which applies the timeouts and can fall back to a cached response.
 """
 
 from __future__ import annotations
@@ -19,26 +20,32 @@ from rostra.views.streams.watch_driver import WatchDriver
 from rostra.views.subscriptions.subscription import TopicSubscription
 
 LATE_S: Final = 0.125
-"""A question goes on in a task after one to two times this. That is before the shortest time limit of a read."""
+"""A read continues in a task after one to two times this delay. That is before the shortest timeout of a read."""
 
 
 class Question(Struct, eq=False):
-    """A read that waits for ``asked``, and pins it. ``since`` is the position before it was asked, and ``began`` the time.
-    ``barrier`` was reached before; None: the read is stale, or the question carries its consistency.
-    ``timeout_s`` limits a read that is not stale."""
+    """One pending one-shot read."""
 
     asked: TopicSubscription
+    """The hub's record of the topic. The read pins it, so that it is not released."""
     consistency: Consistency
     barrier: Barrier | None
+    """The leader's proof of freshness, obtained before the request. None if the read is stale, or if the request itself carries its
+    consistency."""
     tell: Tell
     since: int
+    """The sequence number of the hub's events before the request. Only a response to a later request counts."""
     began: float
     timeout_s: float
+    """The time limit, unless the read is stale."""
 
 
 class Questions:
-    """``reading_of`` returns the reading for a question that the server has answered; None if that is not fresh enough. ``go_on`` is the
-    rest of the read."""
+    """The pending one-shot reads of a hub.
+
+    ``reading_of`` returns the result of a read after the server has responded, or None if the response is not fresh enough. ``go_on``
+    completes a read in a task.
+    """
 
     def __init__(
         self,
@@ -63,7 +70,7 @@ class Questions:
             self._timer = coming.get_loop().call_later(LATE_S, self._hand_over_late)
 
     def stop(self) -> None:
-        """The driver has refused all reads by now. Those that have a task end with that error."""
+        """Stops the timer. The driver has already failed all pending reads, and those that have a task exit with the same error."""
         self.is_stopped = True
         if self._timer is not None:
             self._timer.cancel()
@@ -101,7 +108,7 @@ class Questions:
             outcome = await self._go_on(question)
         except RostraError as error:
             outcome = error
-        finally:  # after a defect the caller reads again, and reports it
+        finally:  # after an unexpected exception the outcome is None, so the caller reads again and reports it
             self._end(question, outcome)
 
     def _end(self, question: Question, outcome: Reading | RostraError | None) -> None:

@@ -1,8 +1,12 @@
-"""Finds the view for a topic that a reader asks for. Services are found by name, and nodes by name or ID, in any case.
+"""Finds the view (this process's copy of a part of the catalog) that serves a requested topic.
 
-A name is a topic of its own, whether it exists or not. Two cases need the list of nodes or services, which is then subscribed like any
-other topic: what looks like the ID of a node, and a server of version 0.2, for which each random name would be a subscription. If the list
-lacks the name, the response is an empty view with the index of the list.
+Services are found by name, and nodes by name or ID, case-insensitively. Normally each name is a topic of its own, whether it exists or not.
+Two cases need the list of all nodes or services, which is then subscribed like any other topic:
+
+- The name looks like a node ID.
+- The server runs version 0.2, which has no one-shot reads, so each random name would become a subscription.
+
+If the list lacks the name, the result is an empty view with the index of the list.
 """
 
 from __future__ import annotations
@@ -26,7 +30,7 @@ MAX_NAME: Final = 65_536
 _UUID = re.compile(r"[0-9a-fA-F]{8}-([0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}")
 
 Found = tuple[View, TopicSubscription]
-"""The view that answers, and the subscription that decides how fresh the response is: that of the view, or that of the list."""
+"""The view that serves a read, and the subscription that determines its freshness: the view's own, or that of the list."""
 
 
 class TopicResolver:
@@ -37,7 +41,8 @@ class TopicResolver:
         self._absent: dict[TopicSubscription, _Absent] = {}
 
     def name_of(self, topic: Topic) -> Topic | None:
-        """Returns the topic under which the server is asked about a service or node; None for other topics, and if a list decides."""
+        """Returns the normalized topic for a one-shot read of a service or node. Returns None for other topics, and if the name must be
+        looked up in a list."""
         if topic.kind not in NAMED or not self._subscriptions.takes_questions:
             return None
         if topic.kind is TopicKind.NODE and _UUID.fullmatch(topic.name):
@@ -77,7 +82,7 @@ class TopicResolver:
 
 
 def is_node_id(name: str) -> bool:
-    """Whether the name of a node may be its ID, which only the list of nodes can tell."""
+    """Whether the name of a node may be its ID, which only the list of nodes can resolve."""
     return _UUID.fullmatch(name) is not None
 
 

@@ -1,8 +1,9 @@
-"""Readers that wait for a view to change. Each wakes once, when its own response has changed; nothing polls.
+"""Holds blocking reads until a view (this process's copy of a part of the catalog) changes.
 
-The readers of the same topics form a group, which listens to the views and reads them once for all of its readers. When a view changes, its
-listener only adds the group to a queue. A little later the readers' ``changed`` functions are called in slices, so that thousands of them
-do not block the event loop. Several changes in one turn of the loop cause one check.
+Each reader wakes once, when its own response has changed; nothing polls. The readers of the same topics form a group, which listens to the
+views and reads them once for all of its readers. When a view changes, its listener only adds the group to a queue. A little later the
+readers' ``changed`` functions are called in time slices, so that thousands of them do not block the event loop. Several changes in one turn
+of the loop cause one check.
 """
 
 from __future__ import annotations
@@ -24,11 +25,11 @@ from rostra.views.subscriptions.subscription import TopicSubscription
 
 _DEPTH: Final = metrics.QUEUE_DEPTH.labels("waits")
 WAKES: Final = 16
-"""Most readers that are woken in one turn of the loop. Each then needs far more time for its response than its check did."""
+"""Maximum number of readers that are woken in one turn of the loop. Each then needs far more time for its response than its check did."""
 BEHIND_S: Final = 0.05
 BEHIND_PERIOD_S: Final = 1.0
-"""When a barrier has waited for the first time, ``WAKES`` holds for the second instead of a turn. The barrier may be behind thousands of
-deltas, and arrives much sooner if their readers are answered afterwards."""
+"""Once a read barrier has been pending for ``BEHIND_S``, the limit ``WAKES`` applies to this period instead of to one turn. The barrier's
+response may be queued behind thousands of changes, and arrives much sooner if their readers are served afterwards."""
 
 Topics = tuple[Topic, ...]
 FindViews = Callable[[Topics], tuple[Reading | None, Sequence[TopicSubscription]]]
@@ -43,7 +44,8 @@ class _Waiter(Struct, eq=False):
 
 
 class _Group(Struct, eq=False):
-    """The readers of the same topics. ``changed_again``: a view has changed since the current check began."""
+    """The readers of the same topics. ``stops`` remove the listeners on ``sources``. ``changed_again`` is set if a view has changed since
+    the current check started."""
 
     topics: Topics
     waiters: dict[_Waiter, None] = field(default_factory=dict)
@@ -137,6 +139,7 @@ class WaitingReaders:
         self._due[group] = deque(group.waiters)
 
     def _check(self) -> None:
+        """Checks the readers of the queued groups for one time slice, and schedules itself again if any remain."""
         loop, time_slice = asyncio.get_running_loop(), TimeSlice()
         now, asked_at = loop.time(), self._asked_at()
         if asked_at is not None and asked_at + BEHIND_S <= now < self._woken_at[0] + BEHIND_PERIOD_S:
@@ -146,7 +149,7 @@ class WaitingReaders:
             group, waiters = next(iter(self._due.items()))
             try:
                 reading = self._update(group)
-            except RostraError as error:  # there is no place for a topic that is new in the list
+            except RostraError as error:  # the hub has no room for a topic that has newly appeared in the list of nodes or services
                 while waiters:
                     _fail(waiters.popleft(), error)
                 reading = None

@@ -1,7 +1,7 @@
-"""Notices whether requests use a hub (docs/design/failover.md#idle-agents).
+"""Tracks whether requests use a hub, or it is idle (docs/design/failover.md#idle-agents).
 
-An idle hub still gets every change of its topics. But it accepts rare reports, and is in no hurry to replace a lost server. The first
-request ends this at once.
+The hub keeps this process's copies of catalog data. An idle hub still receives every change. But it accepts less frequent heartbeats from
+its server, and replaces a lost server more slowly. The first request makes it active again immediately.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ IS_BACKGROUND: Final = ContextVar("the task waits for no request", default=False
 
 
 class Activity:
-    """The hub is idle after ``idle_after_s`` without use. ``on_change`` is called when it begins or ceases to be idle."""
+    """The hub is idle after ``idle_after_s`` without use. ``on_change`` is called when it becomes idle or active."""
 
     def __init__(self, idle_after_s: float, on_change: Callable[[], None]) -> None:
         self.is_idle = False
@@ -27,7 +27,7 @@ class Activity:
         self._waits = 0
 
     def use(self) -> None:
-        """Takes note of a request. Every read calls it, so it reads no clock."""
+        """Records a request. Every read calls this method, so it does not read the clock."""
         if not (self._is_used or IS_BACKGROUND.get()):
             self._is_used = True
             if self.is_idle:
@@ -36,7 +36,7 @@ class Activity:
 
     @contextlib.contextmanager
     def kept(self) -> Iterator[None]:
-        """The hub is in use during the block, unless the task is in the background."""
+        """Keeps the hub active during the block, unless the task is a background task."""
         count = 0 if IS_BACKGROUND.get() else 1
         self.use()
         self._waits += count
@@ -46,7 +46,8 @@ class Activity:
             self._waits -= count
 
     def tick(self, now: float, *, is_busy: bool) -> None:
-        """Call it regularly. ``is_busy``: something waits for the server."""
+        """Makes the hub idle if it has been unused for long enough. Call it regularly. ``is_busy`` says that something waits for the
+        server."""
         if self.is_idle:
             return
         if self._is_used or self._waits:

@@ -1,7 +1,13 @@
-"""The hub's Watch stream: passes its events to the subscriptions, and sends subscriptions and barriers.
+"""Runs the hub's Watch stream, over which a server sends the catalog data that this process has subscribed to.
 
-``subscriptions`` and ``barriers`` make the decisions, and ``failover`` chooses the server; this module has the tasks, timers and futures.
-All changes between two awaits are atomic, so a reader never sees a part of an event.
+The driver sends subscriptions, one-shot reads and barriers, and passes the server's events on. The modules ``subscriptions`` and
+``barriers`` make the decisions, and ``failover`` chooses the server; this module has the tasks, timers and futures. All changes between two
+awaits are atomic, so a reader never sees a part of an event.
+
+- A *view* is the copy of one *topic*, a part of the catalog. A topic is *live* once its view has caught up and receives every change.
+- A *barrier* is the leader's confirmation that the views miss no acknowledged write.
+- A *report* (``Contact``) is the server's heartbeat, which says how fresh its state is.
+- The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0).
 """
 
 from __future__ import annotations
@@ -62,8 +68,11 @@ log = logging.getLogger("rostra.views")
 
 
 class WatchDriver:
-    """``connect`` creates the client for an upstream. ``applied`` is the log index that the views have reached. ``upstream`` is the address
-    of the server; empty while none can be counted on."""
+    """The Watch stream of a hub, across failovers.
+
+    ``connect`` creates the client for a server. ``applied`` is the log index that the views have reached. ``upstream`` is the address of
+    the server, and is empty while there is no usable one.
+    """
 
     def __init__(
         self,
@@ -79,7 +88,7 @@ class WatchDriver:
         self._connect = connect
         self._hold_s = hold_s
         self._limits = limits
-        positions = itertools.count(1)  # the order of events on all streams, see Subscriptions.covers
+        positions = itertools.count(1)  # numbers the events on all streams, see Subscriptions.covers
         self.subscriptions = Subscriptions(
             positions, max_topics=limits.max_topics, idle_s=limits.idle_s, kept_bytes=limits.kept_bytes, view_bytes=limits.view_bytes
         )
@@ -93,7 +102,7 @@ class WatchDriver:
         self.ready = False
         """Whether a server has reported its freshness, so that stale reads get a response."""
         self.fresh_until = math.inf
-        """Until when the last confirmation of a server counts that the views are up to date. Infinite before ``run``."""
+        """The time until which the views count as up to date, by the server's last report. Infinite before ``run``."""
         self._stream: WatchStream | None = None
         self._tallies = {each: metrics.BarrierTally(each.name.lower()) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
         self.driver = FailoverDriver(upstreams, self, limits, rng, home)
@@ -103,12 +112,12 @@ class WatchDriver:
         """The pending writes, which wait for the same server."""
         self._waiting_at = math.inf
         self._pace_ms = 0
-        """The interval that the server of the stream was last asked for."""
+        """The report interval that was last requested on this stream; 0 for the default."""
         self._reported_at = 0.0
         self.on_loss: Callable[[], None] = lambda: None
         """Called when the server is lost or left."""
         self.on_other_log: Callable[[], None] = lambda: None
-        """Called when the views were dropped, because they are not of the log that the servers have."""
+        """Called when the views were dropped, because they came from a different log than the one that the servers have now."""
         self.on_hello: Callable[[str, WatchStream], None] = lambda address, stream: None
         """Raises if a stream must not be used."""
         self.on_open: Callable[[WatchStream], None] = lambda stream: None
@@ -116,7 +125,7 @@ class WatchDriver:
         self.on_datacenters: Callable[[Sequence[Datacenter] | None], None] = lambda datacenters: None
         """Called at each report."""
         self.check_cluster: Callable[[Upstream, str], None] = lambda upstream, cluster_id: None
-        """Raises if a stream to this cluster must not be used, or no longer."""
+        """Raises if a stream to this cluster must not be used. Called when the stream opens, and at each report."""
         self._loading: Topic | None = None
         """The last topic that came in several parts since a barrier was reached. Only a server of version 0.2 waits for it."""
         self._contact = Contact()
@@ -124,7 +133,8 @@ class WatchDriver:
         self._to_send = asyncio.Event()
         self._receipts: list[Receipt] = []
         self._progress: dict[int, WatchProgress] = {}
-        """Progress that has overtaken messages of the stream, by the number of the last of them."""
+        """Progress notices from the Write stream that have overtaken messages of this stream, keyed by the number of the last such
+        message."""
         self._expiry: asyncio.TimerHandle | None = None
         self._coming: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
         self._stopped = False
@@ -145,8 +155,8 @@ class WatchDriver:
 
     @property
     def contact(self) -> Contact:
-        """The server's last report. Without a server, no leader is known, and the age of the last contact grows. A rare report is shown
-        with its age."""
+        """The server's last report. Without a server, no leader is known, and the age of the last contact grows. If reports are infrequent,
+        the age of the report is added."""
         contact, failover = self._contact, self._failover
         if self.upstream and not contact.next_within_ms:
             return contact
@@ -157,7 +167,7 @@ class WatchDriver:
         return aged if contact.next_within_ms and age_s > REPORT_S else contact
 
     def need(self) -> None:
-        """Takes note that a request, or the agent itself, is going to wait for the server."""
+        """Records that a request, or the agent itself, is going to wait for the server."""
         self.activity.use()
         self.driver.step_soon()
 
@@ -183,7 +193,8 @@ class WatchDriver:
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
         """Implements ``BarrierReader.barrier_at_once``."""
-        # A barrier sent before the lists are live would not cover them. One of a server behind the views may have to end the stream.
+        # A barrier would not cover the node and service lists before they are live. With a lagging server, the barrier may reveal a
+        # rollback, which must close the stream.
         if self._stream is None or not self.subscriptions.lists_live or self.subscriptions.history.awaited or self.tokens.renewing:
             return None
         barrier = self.barriers.at_once(consistency, self._stream.reach)
@@ -203,13 +214,14 @@ class WatchDriver:
 
     @property
     def answers_fresh(self) -> bool:
-        """Whether a question can do without a barrier. Only barriers wait for a leader, and notice a log that was put back."""
+        """Whether a one-shot read can be fresh without a separate barrier. That needs a healthy server: only barriers wait for a leader,
+        and detect a log that was rolled back."""
         if not self.subscriptions.fresh_responses or self._stream is None or self.subscriptions.history.awaited:
             return False
         return self._contact.known_leader and not (self._contact.hindrance or self.barriers.leaderless or self.tokens.renewing)
 
     def count_fresh_response(self, consistency: Consistency) -> None:
-        """Takes note of a read whose question was its barrier."""
+        """Records a fresh one-shot response, which counts as a barrier that served one read."""
         metrics.count_request()
         self._count(consistency, 1)
         self._fresh(0)
@@ -221,7 +233,8 @@ class WatchDriver:
             self._advance_applied(self._stream.reach(Consistency.STALE))
 
     def take_progress(self, watch_id: int, progress: WatchProgress) -> None:
-        """Takes what came with the results of writes, in place of a message on the Watch stream with this ID."""
+        """Applies a progress notice that arrived with write results. It replaces a message on the Watch stream ``watch_id``, and takes
+        effect only after the messages that the server sent before it."""
         stream = self._stream
         if stream is None or stream.watch_id != watch_id:
             return
@@ -235,8 +248,8 @@ class WatchDriver:
         self._answered(BarrierResponse(UNASKED, progress.index))
 
     async def live(self, subscription: TopicSubscription) -> None:
-        """Waits until a topic is live on a stream, or its question is answered. The caller has pinned the topic.
-        Raises the server's error if the server refuses it."""
+        """Waits until a topic is live, or its one-shot read has a response. Raises the server's error if the server refuses the topic. The
+        caller must have pinned the topic, so that it is not released."""
         future = self.coming(subscription)
         try:
             await future
@@ -244,7 +257,7 @@ class WatchDriver:
             self.forget_coming(subscription, future)
 
     def coming(self, subscription: TopicSubscription) -> asyncio.Future[None]:
-        """``live`` as a future. A caller that ceases to wait for it must call ``forget_coming``."""
+        """Like ``live``, but returns a future. A caller that stops waiting for it must call ``forget_coming``."""
         self.need()
         self._to_send.set()
         if self._stopped:
@@ -263,7 +276,7 @@ class WatchDriver:
                 del self._coming[subscription]
 
     def _probe(self) -> None:
-        """Sends a barrier for no request."""
+        """Sends a barrier that no request waits for, to check the server."""
         if self._stream is not None and not (self.barriers.leaderless or self.barriers.in_flight(Consistency.DEFAULT)):
             self._join(Consistency.DEFAULT)
 
@@ -279,7 +292,7 @@ class WatchDriver:
             return NotServed(self._contact.hindrance)
         if not self._contact.known_leader:
             return NoLeader()
-        if self._loading is not None:  # without its name, which the token of the request may not know
+        if self._loading is not None:  # omits the topic's name, which the request's token may not be allowed to see
             return NotServed(f"this agent is still receiving a large watched topic ({self._loading.kind.name.lower()}) from its server")
         return NotServed("the leader did not answer in time")
 
@@ -293,7 +306,7 @@ class WatchDriver:
             self._stop()
 
     def demand(self, now: float) -> Demand:
-        """Called at each step of the failover."""
+        """Returns the hub's current load, for each step of the failover. Also updates the metrics, and probes a server that is quiet."""
         depth, asked_at, deadline = self.barriers.depth, self.barriers.asked_at, self.barriers.deadline
         waits = bool(depth or self._coming or len(self.writes) or self.tokens.is_asking)
         self.activity.tick(now, is_busy=waits)
@@ -391,6 +404,7 @@ class WatchDriver:
             self._refuse_coming(subscription, NotReady("the views have stopped"))
 
     async def _send(self, stream: WatchStream) -> None:
+        """Sends tokens, subscriptions and barriers as they become due, until cancelled."""
         while True:
             self._to_send.clear()
             await self._send_tokens(stream)
@@ -420,7 +434,8 @@ class WatchDriver:
                     await self._returning.wait()
 
     async def _send_tokens(self, stream: WatchStream) -> None:
-        """Tokens of an earlier stream go before any barrier, because they may have changed. New ones take turns with the other requests."""
+        """Sends token requests. Tokens from an earlier stream all go before any barrier, because they may have changed. New ones take turns
+        with the other requests."""
         while (request := self.tokens.take()) is not None:
             await stream.send_tokens(request)
             if not self.tokens.renewing:
@@ -434,7 +449,7 @@ class WatchDriver:
             self.driver.wake()
 
     def _take_pace(self, stream: WatchStream) -> Pace | None:
-        """Returns the message that tells the server whether the hub is idle, if one is due."""
+        """Returns the message that requests a new report interval, if the hub has become idle or active. Otherwise returns None."""
         crosses_network = stream.is_forwarded or not stream.is_near
         wanted_ms = round(self._limits.idle_report_s * 1000) if self.activity.is_idle and crosses_network else 0
         told_ms, self._pace_ms = self._pace_ms, wanted_ms
@@ -446,7 +461,7 @@ class WatchDriver:
         # A busy server is often behind for a moment. That is no fault while it goes on applying the log.
         if (replace(contact, hindrance="") if contact.applied_index > self._contact.applied_index else contact).is_sound:
             self.fresh_until = self._loop.time() + max(REPORT_S, contact.next_within_ms / 1000)
-        # A server does not report the barriers that it answered at once. The views never go back, so what they reached stays.
+        # A server's reports do not reflect the barriers that it served in-process. The views never go back, so ``caught_up`` stays set.
         self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
         self._reported_at, self.ready = self._loop.time(), True
         self._clock_check.compare(time.time() - contact.clock_ms / 1000 if contact.clock_ms else 0.0, self._reported_at)
@@ -454,7 +469,7 @@ class WatchDriver:
         if contact.known_leader:
             self.barriers.leader_seen()
             if self.subscriptions.history.awaited:
-                self._probe()  # the response tells whether the server lags, or its log was put back
+                self._probe()  # the response shows whether the server lags, or its log was rolled back
 
     async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
@@ -500,7 +515,8 @@ class WatchDriver:
                 self.subscriptions.notice(event)
 
     def settle(self) -> None:
-        """Does what the last call of ``subscriptions`` has left for the driver."""
+        """Does the work that the last call to ``subscriptions`` has left: wakes the sender, and wakes or fails the readers that wait for a
+        topic."""
         subscriptions = self.subscriptions
         if subscriptions.has_requests or self._confirmations.has_requests:
             self._to_send.set()
@@ -515,7 +531,7 @@ class WatchDriver:
             return
         if subscription.topic.kind not in NAMED:  # barriers may have waited for it
             self._to_send.set()
-        else:  # its readers may wait, although a kept view has not changed
+        else:  # its readers may be waiting, even if the cached response has not changed
             subscription.view.announce()
         for coming in self._coming.pop(subscription, ()):
             if not coming.done():
@@ -540,7 +556,7 @@ class WatchDriver:
             self._drop_views(self.upstream, was_put_back=True)
             raise Resync("the log ends before the views")
         if response.number != UNASKED:
-            self.subscriptions.history.awaited = 0  # the server has got so far, even if it names no places
+            self.subscriptions.history.awaited = 0  # the server has caught up, even if it sends no log positions
         waiting = self.barriers.depth
         reached = self.barriers.reached(response.number, response.index)
         self._fresh(response.index)
@@ -557,7 +573,7 @@ class WatchDriver:
             self._to_send.set()
 
     def _fresh(self, index: int) -> None:
-        """Takes note that the server was as fresh as the leader, and that the views have reached ``index``."""
+        """Records that the server was as fresh as the leader, and that the views have reached ``index``."""
         self._advance_applied(index)
         if self._contact.next_within_ms:
             self._reported_at = self._loop.time()

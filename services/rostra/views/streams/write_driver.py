@@ -1,6 +1,7 @@
-"""The hub's Write stream. It is opened for the first write, to the server of the Watch stream, and stays open as long as that one.
+"""Runs the hub's Write stream, which carries this process's writes to the catalog in batches.
 
-``writes`` decides which writes are sent again, and what the result of a write is.
+The stream is opened at the first write. It goes to the server from which the hub receives its data (the server of the Watch stream), and
+stays open until the hub leaves that server. The module ``writes`` decides which writes are sent again, and what the result of a write is.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from rostra.views.streams.writes import Decided, PendingWrite, Writes
 log = logging.getLogger("rostra.views")
 
 MAX_WAIT_S: Final = 0.02
-"""The longest wait of a small batch for the results of earlier ones."""
+"""The longest time that a small batch waits for the results of earlier batches."""
 
 WriteFuture = asyncio.Future[int]
 """Gets the index at which a write was applied."""
@@ -114,6 +115,7 @@ class WriteDriver:
                 pending.future.exception()
 
     async def _try(self, connection: Connection) -> None:
+        """Uses one Write stream until it fails or the hub leaves the server. Then requeues the writes in flight."""
         try:
             await connection.follow(self._serve(connection), Reason.ENDED)
         except RostraError as error:

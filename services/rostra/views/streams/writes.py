@@ -1,7 +1,7 @@
-"""The pending writes of a hub, in order and in batches. After a broken stream they are sent again with the same request ID, and the catalog
-answers a repeated write with its first result (docs/architecture.md, "A write").
+"""Queues and batches the writes that this process sends to the catalog, and decides which ones are retried.
 
-Pure: the driver takes batches, passes in results, and watches the deadlines.
+After a broken stream, writes are sent again in order with the same request ID, and the catalog returns the first result for a repeated
+write (docs/architecture.md, "A write"). This module does no I/O: the driver takes batches, passes in results, and watches the deadlines.
 """
 
 from __future__ import annotations
@@ -55,9 +55,11 @@ class WriteState(enum.Enum):
 
 
 class PendingWrite(Struct, Generic[P, T], eq=False):
-    """A write without a final result, for the caller with ``token`` at the address ``client``, whose request has ``trace``.
-    ``uncertain``: it was sent before, and its result is unknown. ``sequence`` is its number on the stream, and
-    ``timeout_s`` how long the server may take from ``sent_at``, all of the last attempt."""
+    """A write that has no final result yet.
+
+    ``token``, ``client`` and ``trace`` are the ACL token, the client address and the trace context of the request. ``sequence`` (the number
+    on the stream), ``sent_at`` and ``timeout_s`` (the time that the server may take) describe the last attempt.
+    """
 
     payload: P
     size: int
@@ -69,6 +71,7 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
     trace: str = ""
     state: WriteState = WriteState.QUEUED
     uncertain: bool = False
+    """Whether an earlier attempt was sent and its result is unknown."""
     sequence: int = 0
     sent_at: float = 0.0
     timeout_s: float = 0.0
@@ -149,7 +152,7 @@ class Writes(Generic[P, T]):
             self._is_near |= now - write.sent_at < NEAR_S
 
     def result(self, result: WriteResult) -> Decided[T] | PendingWrite[P, T] | None:
-        """Takes a result from the server. Returns the final result, or the write if it has to be sent again, or None if its caller has
+        """Handles a result from the server. Returns the final result, or the write if it has to be sent again, or None if its caller has
         given up."""
         write = self._in_flight.pop(result.sequence, None)
         if write is None:
@@ -172,7 +175,7 @@ class Writes(Generic[P, T]):
         return Decided(write.future, result.index, error)
 
     def lost(self) -> None:
-        """Takes the loss of the stream. Writes in flight may have been applied; they are sent again before all others."""
+        """Requeues the writes in flight. They may have been applied, and are sent again before all others."""
         writes = sorted(self._in_flight.values(), key=lambda write: write.sequence)
         self._in_flight.clear()
         self._is_near = False

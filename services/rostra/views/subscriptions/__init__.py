@@ -1,9 +1,9 @@
-"""The topics of a hub, and their states on the Watch stream. All modules are pure.
+"""The topics of a hub, and their states on the Watch stream. No module here does I/O.
 
-``table``          all topics of a hub; takes the events of the stream, and updates the views
-``subscription``   the state of one topic, and the pins that keep it
+``table``          all topics of a hub; handles the events of the stream, and updates the views
+``subscription``   the state of one topic, and the pins that protect it from release
 ``outbox``         which request is sent next
 ``room``           the limits in number and bytes: which topics are released, and which are refused
-``kept``           the last answers about names that are not subscribed
-``confirmations``  which of these still count
+``kept``           the cached responses about services and nodes that are not subscribed
+``confirmations``  which of the cached responses are still valid
 """

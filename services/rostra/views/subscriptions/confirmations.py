@@ -1,7 +1,8 @@
-"""Decides which kept responses still count (docs/design/views.md#answers-in-an-outage).
+"""Decides which cached responses may still be served during an outage (docs/design/views.md#answers-in-an-outage). Does no I/O.
 
-A server that has confirmed a response tells once when it changes, or when it has to forget the response. A confirmation counts until the
-next stream opens, and so through an outage. Pure.
+The hub caches the last response about each service or node that it is not subscribed to, and requests a confirmation of each from its
+server. After confirming a response, the server sends one notice when the response changes, or when it stops tracking it. A confirmation is
+valid until the next stream opens, and so throughout an outage.
 """
 
 from __future__ import annotations
@@ -16,17 +17,22 @@ from rostra.common.role_clients.messages import Keep, KeptNotice
 from rostra.views.subscriptions.subscription import TopicSubscription
 
 RECENT_S: Final = 5.0
-"""An older server tells no changes. A response then counts if it was confirmed at most this long before the server was last heard."""
+"""For older servers, which send no change notices: a response is valid if it was confirmed at most this long before the server's last
+message."""
 MAX_IN_FLIGHT: Final = 128
-"""Most confirmations that the server has not answered yet. Reads wait behind no more than these."""
+"""Maximum number of confirmation requests without a response. Reads wait behind no more than these."""
 
 
 class Confirmations:
-    """A *round* is the time in which a server remembers what it has confirmed."""
+    """The confirmations of a hub's cached responses.
+
+    A *round* is the period in which a server remembers what it has confirmed. A *mark* is the number that identifies a cached response in
+    the messages of the stream.
+    """
 
     def __init__(self) -> None:
         self.is_told = False
-        """Whether the last server tells changes."""
+        """Whether the last server sends change notices."""
         self.heard_at = 0.0
         """When a server that does not lag behind this process last sent something."""
         self._round = 1
@@ -37,7 +43,7 @@ class Confirmations:
         self._in_flight: set[int] = set()
 
     def begin_round(self, kept: Iterable[TopicSubscription], *, is_told: bool) -> None:
-        """Lets no response count until the server has confirmed it. The last ones in ``kept`` are confirmed first."""
+        """Invalidates all confirmations, and requests new ones. The last responses in ``kept`` are confirmed first."""
         self._due.clear()
         was_told, last_round = self.is_told, self._round
         self.is_told, self._is_open, self._round = is_told, True, last_round + 1
@@ -47,30 +53,30 @@ class Confirmations:
             self.request(each)
 
     def close(self) -> None:
-        """Takes the end of the stream."""
+        """Drops the pending requests, because the stream has closed."""
         self._is_open = False
         self._due.clear()
         self._in_flight.clear()
 
     def mark_of(self, subscription: TopicSubscription) -> int:
-        """Returns the number by which the server names the response; 0 if the server tells no changes."""
+        """Returns the mark of a response, and assigns one if necessary. Returns 0 if the server sends no change notices."""
         if self.is_told and not subscription.mark:
             subscription.mark = next(self._marks)
             self._by_mark[subscription.mark] = subscription
         return subscription.mark if self.is_told else 0
 
     def confirm(self, subscription: TopicSubscription) -> None:
-        """Takes note that the view is up to date, and that the server will report its next change."""
+        """Records that the view is up to date, and that the server will report its next change."""
         subscription.confirmed_in = self._round
 
     def released(self, subscription: TopicSubscription) -> None:
-        """Takes a view whose subscription has ended."""
+        """Requests a confirmation for a view that becomes a cached response, because its subscription was released."""
         if subscription.confirmed_in == self._round:
             subscription.kept_at = self.heard_at
         self.request(subscription)
 
     def request(self, subscription: TopicSubscription) -> None:
-        """Has the server confirm a kept response. An empty one never serves, and needs no confirmation."""
+        """Queues a confirmation request for a cached response. An empty response is never served, and needs no confirmation."""
         if self._is_open and self.is_told and subscription.kept_at is not None and len(subscription.view):
             self._due[self.mark_of(subscription)] = None
 
@@ -79,7 +85,8 @@ class Confirmations:
         return bool(self._due) and len(self._in_flight) < MAX_IN_FLIGHT
 
     def take(self, history: str) -> list[Keep]:
-        """Returns the requests to send now. The index of a view of another ``history`` says nothing to this server."""
+        """Returns the requests to send now. Skips responses from a log other than ``history``, whose indexes mean nothing to this
+        server."""
         requests = []
         while self.has_requests:
             kept = self._by_mark.get(self._due.popitem()[0])
@@ -89,7 +96,8 @@ class Confirmations:
         return requests
 
     def told(self, notice: KeptNotice) -> TopicSubscription | None:
-        """Returns the kept response if the server has refused to confirm it, because its topic has a higher index."""
+        """Applies a notice from the server. Returns the cached response if the server has refused to confirm it because its topic has a
+        higher index, otherwise None."""
         was_requested = notice.mark in self._in_flight
         self._in_flight.discard(notice.mark)
         if (kept := self._by_mark.get(notice.mark)) is None:
@@ -101,7 +109,7 @@ class Confirmations:
         return kept if was_requested and notice.changed_index else None
 
     def valid_at(self, kept: TopicSubscription) -> float | None:
-        """Returns the last time at which a kept response was known to be right; None if it must not serve."""
+        """Returns the last time at which a cached response was known to be correct, or None if it must not be served."""
         if kept.kept_at is None or kept.view.index < kept.changed_index:
             return None
         if self.is_told:

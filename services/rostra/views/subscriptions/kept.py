@@ -1,7 +1,7 @@
-"""The views of answered questions and of released topics.
+"""The hub's cache of the last responses about services and nodes that it is not subscribed to.
 
-A kept view is not updated. But the next question or subscription resumes from it, and it serves while no server does, unless it has
-changed (``confirmations``).
+Each entry is a view (a copy of one service or node) from a one-shot read or from a released subscription. It is not updated. But the next
+read or subscription resumes from it, and it is served while no server responds, unless it is known to have changed (``confirmations``).
 """
 
 from __future__ import annotations
@@ -16,13 +16,14 @@ from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.view import View, name_bytes
 
 MAX_MISSING: Final = 1024
-"""Most names without entries that are kept, and most that repeated reads subscribe between two sweeps."""
+"""Maximum number of cached empty responses, for names that do not exist. It also limits how many such names repeated reads may subscribe to
+between two sweeps of idle topics."""
 KEPT_OVERHEAD: Final = 2048
-"""Bytes that a kept view takes besides its entries."""
+"""Bytes that a cached view takes besides its entries."""
 
 
 class Kept:
-    """The kept views; the least recently used go first. Empty ones have a limit of their own, so that random names displace no response."""
+    """A least-recently-used cache of views. Empty ones have a limit of their own, so that reads of random names evict no real response."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
@@ -51,10 +52,10 @@ class Kept:
         return found
 
     def put(self, subscription: TopicSubscription) -> None:
-        """Adds a view that is not here."""
+        """Adds a view that is not in the cache yet, and evicts others if necessary."""
         size = KEPT_OVERHEAD + name_bytes(subscription.topic) + subscription.view.size
         if not len(subscription.view):
-            if name_bytes(subscription.topic):  # the limit of these counts no bytes
+            if name_bytes(subscription.topic):  # a long name: the limit on empty responses does not count bytes
                 return
             self._missing[subscription.topic] = (subscription, 0)
             if len(self._missing) > MAX_MISSING:

@@ -1,4 +1,8 @@
-"""The order of the requests on a Watch stream: subscriptions of discovery, then questions, then subscriptions of keys and sessions."""
+"""Orders the requests that a hub sends on its Watch stream to a server.
+
+Subscriptions for service discovery go first, then one-shot reads (reads of one service or node without a subscription), and then
+subscriptions of keys and sessions.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +16,12 @@ from rostra.common.role_clients.messages import Subscribe, Unsubscribe
 from rostra.views.subscriptions.subscription import TopicSubscription
 
 MAX_COMING: Final = 128
-"""Most subscriptions of keys and sessions that the server has not answered yet. Barriers and discovery wait behind no more than these."""
+"""Maximum number of key and session subscriptions without a first response. Read barriers and discovery wait behind no more than these."""
 
 
 class Outbox:
-    """``subscribe`` gives a topic its number on the stream, and returns its request. It is called when the turn of the topic has come."""
+    """The unsent requests of a hub. ``subscribe`` is called when it is a topic's turn: it gives the topic its number on the stream, and
+    returns its request."""
 
     def __init__(self, history: History, subscribe: Callable[[TopicSubscription], Subscribe]) -> None:
         self._history = history
@@ -28,7 +33,7 @@ class Outbox:
         self._coming: set[TopicSubscription] = set()
         """Subscriptions of keys and sessions that were sent, until the first response."""
         self.passed = 0
-        """How many of these were answered while others waited to be sent."""
+        """How many of these got their response while others were queued. An increase shows that the queue makes progress."""
 
     def __bool__(self) -> bool:
         return bool(self._ready or self._questions) or self._postponed_is_due() or self._key_is_due()
@@ -42,7 +47,7 @@ class Outbox:
             self._ready.append(self._subscribe(subscription))
 
     def postpone(self, subscription: TopicSubscription) -> None:
-        """Adds a question that is sent when the server no longer lags behind this process."""
+        """Adds a one-shot read that is sent only when the server has reached the log index that this process has already seen."""
         self._postponed[subscription] = None
 
     def take(self) -> Subscribe | Unsubscribe | None:
@@ -60,12 +65,12 @@ class Outbox:
         return None
 
     def answered(self, subscription: TopicSubscription) -> None:
-        """Frees the place of a subscription among those in flight."""
+        """Frees the subscription's slot among those in flight."""
         self.passed += bool(self._keys) and subscription in self._coming
         self._coming.discard(subscription)
 
     def withdraw(self, subscription: TopicSubscription) -> None:
-        """Drops the request of a topic, or ends its subscription if it has a number."""
+        """Drops the unsent request of a topic, and unsubscribes if the topic is already on the stream."""
         self._questions.pop(subscription, None)
         self._postponed.pop(subscription, None)
         self._keys.pop(subscription, None)

@@ -1,8 +1,11 @@
-"""Keeps the topics of a hub within their limits (docs/design/views.md#limits-in-bytes).
+"""Keeps a hub's copies of catalog data within their limits in number and bytes (docs/design/views.md#limits-in-bytes).
 
-Topics are released when they have been idle for a while, or, least recently used first, when there are too many. A pinned topic is never
-released, and takes nobody's place. The views of keys and sessions have a limit in bytes, and all others have another. So what programs
-watch never displaces discovery.
+A *topic* is a subscribed part of the catalog, and a *view* is its copy. Topics are *released* (unsubscribed) when they have been idle for a
+while, or, least recently used first, when there are too many. A *pinned* topic is in use: it is never released as idle, and does not count
+towards the limit in number. If the topics in use need too much memory, the largest is *refused*, and its reads fail with ``Busy``.
+
+The views of keys and sessions have one limit in bytes, and all others have another. So the keys that applications watch never evict service
+discovery data.
 """
 
 from __future__ import annotations
@@ -19,13 +22,15 @@ from rostra.views.view import name_bytes, size_of
 
 UNREAD_S: Final = 2.0
 UNREAD_BYTES: Final = 32 * 1024
-"""A topic that nobody has read for this time is released when its changes since are larger than this, and than a new snapshot."""
+"""A topic that has not been read for ``UNREAD_S`` is released once its changes since the last read exceed both this size and the size of a
+new snapshot."""
 
 _DISCOVERY: Final = frozenset({TopicKind.NODES, TopicKind.SERVICES, TopicKind.CHECKS, *NAMED})
 
 
 class Room:
-    """``release`` removes an idle topic from ``topics``, and ``refuse`` one that is in use."""
+    """Chooses the topics to remove. The callback ``release`` removes an idle topic from ``topics``, and ``refuse`` removes one that is in
+    use."""
 
     def __init__(
         self,
@@ -41,13 +46,15 @@ class Room:
         self._refuse = refuse
         self._max_topics = self._trim_at = max_topics
         self._pinned = self._pinned_before = 0
-        """Most keys and sessions that were pinned at a time since the last sweep, and before it. As many may be idle: thousands of watchers
-        that got their responses together are about to ask again."""
+        """The peak number of pinned key and session topics since the last sweep, and in the period before it. That many may stay while
+        idle, because thousands of watchers that got their responses together are about to send their next request."""
         self.view_bytes = view_bytes
         self._room = {True: view_bytes, False: view_bytes}
-        """By how many bytes the views of keys and sessions, and the others, may grow before they are counted again."""
+        """By how many bytes the views may grow before they are measured again. The key is True for keys and sessions, and False for all
+        others."""
         self._refused: dict[int, tuple[float, str, type[Busy]]] = {}
-        """By the hash of the topic, because its name may be what there was no room for."""
+        """The recent refusals, each with its expiry time, message and error type. Keyed by the hash of the topic, because its name may be
+        what was too large."""
 
     def size(self, *, of_keys: bool) -> int:
         return _size(self._alike(of_keys=of_keys))
@@ -64,12 +71,12 @@ class Room:
             raise refused[2](refused[1], retry_after_s=refused[0] - now)
 
     def make_place(self) -> None:
-        """Call it before a topic is added."""
+        """Releases topics if there are too many. Call it before a topic is added."""
         if len(self._topics) >= self._trim_at:
             self._trim()
 
     def sweep(self, now: float, idle_s: float) -> None:
-        """Releases the topics that are idle, and counts the others again."""
+        """Releases the topics that are idle, and measures the others again."""
         for subscription in [each for each in self._topics.values() if not each.pins and now - each.last_used >= idle_s]:
             self._release(subscription)
         self._refused = {key: refused for key, refused in self._refused.items() if now < refused[0]}
@@ -88,19 +95,22 @@ class Room:
                 self._release(each)
 
     def received(self, subscription: TopicSubscription, size: int, *, is_last: bool) -> None:
-        """``grew`` for a part of a snapshot. Only with the last part does the snapshot displace idle views: it is then known to fit."""
+        """Like ``grew``, for a part of a snapshot. A snapshot evicts idle views only with its last part, when it is known to fit."""
         self.grew(subscription, (subscription.parts_size if is_last else size) + name_bytes(subscription.topic), is_whole=is_last)
 
     def grew(self, subscription: TopicSubscription, size: int, *, is_whole: bool = True) -> None:
-        """Takes note that a view has grown by ``size`` bytes. This may release or refuse any topic."""
+        """Records that a view has grown by ``size`` bytes. This may release or refuse any topic."""
         of_keys = subscription.topic.kind in KEYS_AND_SESSIONS
         self._room[of_keys] -= size
         if self._room[of_keys] < 0:
             self._fit(of_keys=of_keys, whole=subscription if is_whole else None)
 
     def _fit(self, *, of_keys: bool, whole: TopicSubscription | None = None) -> None:
-        """Counts the views. First refuses the largest of those that would not fit even without the idle ones. Then, if the others are too
-        large, releases idle ones down to 7/8 of the limit. Snapshots in progress do not count for that, except ``whole``."""
+        """Measures the views, and removes some if they exceed the limit.
+
+        First refuses the largest views that would not fit even if all idle ones were released. Then, if the total is still too large,
+        releases idle ones down to 7/8 of the limit. Snapshots in progress do not count for the second step, except that of ``whole``.
+        """
         limit = self.view_bytes
         while (size := _size(needed := [each for each in self._alike(of_keys=of_keys) if self._needs_room(each)])) > limit:
             for each in sorted(needed, key=lambda each: -_size((each,))):
@@ -117,7 +127,7 @@ class Room:
         self._room[of_keys] = max(limit - _size(alike), limit // 64)
 
     def _needs_room(self, subscription: TopicSubscription) -> bool:
-        """Whether the topic is in use, is being received, or is too large by itself. A preloaded view yields to one that is read."""
+        """Whether the topic is in use, is being received, or is too large on its own. A preloaded view yields to one that is read."""
         is_in_use = subscription.pins > subscription.is_preloaded
         return is_in_use or subscription.parts_size > 0 or subscription.view.size > self.view_bytes
 
@@ -130,7 +140,8 @@ class Room:
         return [each for each in self._topics.values() if (each.topic.kind in KEYS_AND_SESSIONS) is of_keys]
 
     def _trim(self) -> None:
-        """Makes room for several topics at a time, so that the search for the least recently used costs little for each."""
+        """Enforces the limit in number. Releases several topics at a time, so that the search for the least recently used costs little for
+        each."""
         step = max(1, self._max_topics // 32)
         free = sorted((each for each in self._topics.values() if not each.pins), key=lambda each: each.last_used)
         self._pinned = max(self._pinned, sum(each.topic.kind not in _DISCOVERY for each in self._topics.values() if each.pins))

@@ -1,4 +1,11 @@
-"""The state of one topic in a hub."""
+"""The state of one topic (a watchable part of the catalog) in a hub, and the pins that protect it from being released.
+
+The hub gets a topic over its Watch stream to a server, either by subscribing or by a *one-shot read*, to which the server responds once.
+The topic's *view* is this process's copy of it. A subscribed topic is *live* once its view has caught up and receives every change. After a
+one-shot read or a released subscription, the view remains as a *cached response*.
+
+A *visible set* is a name for what an ACL token may read. *Sequence numbers* order the events on the hub's streams.
+"""
 
 from __future__ import annotations
 
@@ -13,33 +20,12 @@ from rostra.views.one_shot_view import OneShotView
 from rostra.views.view import View
 
 EVERYTHING: Final = "*"
-"""The visible set of topics for tokens that may see everything. Without one, a topic shows what the anonymous token may see."""
+"""The visible set of topics for tokens that may see everything. Without a visible set, a topic shows what the anonymous token may see."""
 
 
 class TopicSubscription:
-    """A topic that the hub keeps up to date, whether or not there is a stream. ``visible_set`` is that of its last snapshot. ``loaded``:
-    the view has a snapshot, and may be read. ``view`` is only an ``OneShotView`` until the name comes again or is subscribed.
-
-    ``number`` is its number on the stream (0: not on the stream), and ``token`` the secret that it was subscribed with. ``subscribed_at``
-    and ``live_at`` are positions; ``live_at`` is None until the topic is live. ``parts`` are the entries of an incomplete snapshot.
-    ``offered``: the server may resume the topic instead of sending a snapshot.
-    ``resumes_to`` is the index that the deltas of a resumed topic have to reach.
-
-    ``is_question``: the request on the stream asks only once; its ``subscribed_at`` is 0 until it is sent. ``questions`` counts them, and
-    ``answered_at`` is the position at which the last answered one was sent. ``kept_at`` is the time of a kept view, until the view is
-    ``loaded`` again; else None. ``version`` is that of a kept view in a catalog of this process. ``is_early``: the question was sent to a
-    server that may lag behind this process. ``consistency`` is what the open question demands, and ``answered_as`` what its response
-    proved.
-
-    ``mark`` names a kept view on the stream, and ``confirmed_in`` is the round in which a server confirmed it (``confirmations``).
-    ``changed_index`` is that of the last change that a server has reported without its content, and ``merged_index`` that
-    of the last delta that stood for several. ``place`` is the log entry of the last snapshot or delta.
-
-    ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
-    the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
-    subscription. ``refusal`` is why the topic was given up, unless its permissions changed. ``refused`` are the secrets that the server has
-    not accepted for the topic since its last response. ``is_preloaded``: one of the ``pins`` is that of ``rostra.views.preloader``.
-    """
+    """A topic that the hub tracks, whether or not there is a stream. ``view`` is only a ``OneShotView`` until the name is read again or
+    subscribed."""
 
     __slots__ = (
         "__weakref__",
@@ -104,7 +90,7 @@ class TopicSubscription:
         self.forget_stream()
 
     def forget_stream(self) -> None:
-        """Resets all that belongs to the stream."""
+        """Resets the attributes that are valid for only one stream."""
         self.number = 0
         self.subscribed_at = 0
         self.token = ""
@@ -116,7 +102,7 @@ class TopicSubscription:
         self.resumes_to: int | None = None
 
     def make_view(self) -> View:
-        """Returns the view. Makes it of the first response, if there is only that."""
+        """Returns the view, after converting it to a full view if it is only a one-shot response."""
         if isinstance(self.view, OneShotView):
             self.view = self.view.to_view()
         return self.view
@@ -127,13 +113,13 @@ class TopicSubscription:
         self.make_view().drop()
 
     def outdate(self) -> None:
-        """Lets nobody read the view until its next snapshot."""
+        """Makes the view unreadable until its next snapshot."""
         self.loaded, self.kept_at, self.answered_at = False, None, 0
         self.confirmed_in = self.changed_index = 0
 
 
 class Pins:
-    """A context that keeps its subscriptions from being released."""
+    """A context manager that protects the subscriptions added to it from being released, until it exits."""
 
     def __init__(self) -> None:
         self._held: dict[TopicSubscription, None] = {}

@@ -1,11 +1,18 @@
-"""The states of topics on a Watch stream: subscribed, live, resumed on the next stream, released.
+"""Tracks all topics of a hub on its Watch stream: requests them, applies the server's events, resumes them on the next stream, and releases
+them.
 
-Each event of the stream is a method call, which updates the views (``rostra.views.view``); ``take`` returns the requests to send.
-Topics are subscribed on demand. The first reads of a service or node are *questions*: the server answers each once, and sends no changes.
+A *topic* is a watchable part of the catalog, and its *view* is this process's copy (``rostra.views.view``). A subscribed topic is *live*
+once its view has caught up and receives every change. This module does no I/O: each event of the stream is a method call, and ``take``
+returns the requests to send.
 
-A server that lags behind this process gets questions too, because it may be the only one left. Its response counts as a kept view, unless
-the one that is here is newer. But it may lack a new name or token: after an empty response or a refusal, the question waits for it to catch
-up.
+Topics are subscribed on demand. The first reads of a service or node are *one-shot reads*: the server responds to each once, and sends no
+changes. The response is cached, as is the view of a released service or node.
+
+The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0). It still
+gets one-shot reads, because it may be the only server left. Its response counts only as a cached one, and does not replace a newer one. But
+it may lack a new name or token, so after an empty response or a refusal, the read waits for the server to catch up.
+
+A topic's *visible set* names what its readers may see. Any ACL token with that visible set can be used to request it.
 """
 
 from __future__ import annotations
@@ -31,17 +38,17 @@ from rostra.views.subscriptions.subscription import EVERYTHING, TopicSubscriptio
 from rostra.views.view import View
 
 QUESTIONS: Final = 2
-"""A name is asked so often before it is subscribed. One look-up of a program may be two questions: for IPv4 and for IPv6."""
+"""A name gets this many one-shot reads before it is subscribed. One lookup by an application may cause two: for IPv4 and for IPv6."""
 MANY_READERS: Final = 8
-"""A name with this many waiting reads is subscribed despite ``MAX_MISSING``. Otherwise each new read would discard the response in
-flight."""
+"""A nonexistent name with this many waiting reads is subscribed despite ``MAX_MISSING``. Otherwise each new read would discard the response
+in flight."""
 
 
 class Subscriptions:
-    """All topics of a hub. ``positions`` is shared with the hub's barriers.
+    """All topics of a hub. ``positions`` yields the sequence numbers that order the events of the stream; the hub's read barriers share it.
 
-    The methods ``snapshot``, ``delta`` and ``resumed`` take events of the stream. They return the subscription if the event made it live,
-    or answered its question. They raise ``Resync`` if the server broke the protocol; the stream is useless then.
+    The methods ``snapshot``, ``delta`` and ``resumed`` handle events of the stream. They return the subscription if the event made it live,
+    or completed its one-shot read. They raise ``Resync`` if the server broke the protocol; the stream must then be closed.
     """
 
     def __init__(
@@ -62,25 +69,27 @@ class Subscriptions:
         self.clock: Callable[[], float] = lambda: 0.0
         self._missing_subscribed = 0
         self._lists: set[TopicSubscription] = set()
+        """The lists of nodes and services that have not been resumed on this stream yet."""
         self._numbers: dict[int, TopicSubscription] = {}
         self._last_number = 0
         self.token_of: Callable[[Topic, Container[str]], str] = lambda topic, refused: ""
         """Returns the secret of a token that may see the topic, other than the given ones."""
         self.translate: Callable[[Entry], Entry] | None = None
         self.dropped: deque[TopicSubscription] = deque()
-        """Topics that were released because of the permissions of their token or with a ``refusal``, for the driver."""
+        """Topics that were removed because of their token's permissions, or with a ``refusal``. The driver fails their waiting reads."""
         self.settled: deque[TopicSubscription] = deque()
-        """Further topics whose readers need not wait any longer, for the driver."""
+        """Topics whose readers can stop waiting, besides the one that a method returns. The driver wakes them."""
         self._opened_at: int | None = None
+        """The sequence number at which the current stream opened; None without a stream."""
         self.cluster_id = ""
         self.history = History()
         self._outbox = Outbox(self.history, self._subscribe)
         self.changes = 0
         """Grows with every change of a view, and with every view that is added or released."""
         self.takes_questions = True
-        """Whether the last server answers questions. One of version 0.2 takes each for a subscription."""
+        """Whether the last server supports one-shot reads. A server of version 0.2 treats each as a subscription."""
         self.fresh_responses = False
-        """Whether a question to the last server can carry its consistency."""
+        """Whether a one-shot read to the last server can carry its consistency."""
         self.finds_addresses = True
         """Whether the last server has a topic for each address. Servers up to version 0.6 have none."""
         self.marks_merged_deltas = True
@@ -90,7 +99,7 @@ class Subscriptions:
         return len(self._topics)
 
     def get(self, topic: Topic, now: float) -> TopicSubscription | None:
-        """Returns the subscription or the open question of a topic, if there is one."""
+        """Returns the subscription or the pending one-shot read of a topic, if there is one."""
         found = self._topics.get(topic)
         if found is not None:
             found.last_used = now
@@ -111,9 +120,11 @@ class Subscriptions:
         return found
 
     def ask(self, topic: Topic, now: float, consistency: Consistency = Consistency.STALE) -> TopicSubscription:
-        """Asks about a service or node, or subscribes to it if it was asked often enough. A question that has been sent is asked again,
-        because its response may be older than this call. A question that reads of different consistency share is a stale one, so that no
-        stale read waits for a leader."""
+        """Requests a one-shot read of a service or node, or subscribes to it if it was read often enough.
+
+        A request that has already been sent is repeated, because its response may be older than this call. If reads of different
+        consistency share a request, it is a stale one, so that no stale read waits for a leader.
+        """
         found = self._topics.get(topic)
         if found is not None and found.consistency is not consistency:
             consistency = Consistency.STALE
@@ -128,31 +139,33 @@ class Subscriptions:
         return found
 
     def give_up(self, subscription: TopicSubscription) -> None:
-        """Withdraws an open question that nobody waits for."""
+        """Cancels a pending one-shot read, unless a reader still waits for it."""
         if not subscription.pins and self.is_open(subscription):
             self._release(subscription)
 
     def is_open(self, subscription: TopicSubscription) -> bool:
-        """Whether it is a question that waits for its response."""
+        """Whether the topic has a one-shot read that waits for its response."""
         return subscription.is_question and self._topics.get(subscription.topic) is subscription
 
     def position(self) -> int:
-        """Returns a position after all events so far."""
+        """Returns a sequence number that is higher than those of all events so far."""
         return next(self._positions)
 
     def is_of_stream(self, barrier: Barrier) -> bool:
-        """Whether the barrier was reached on the present stream."""
+        """Whether the barrier was reached on the current stream."""
         return self._opened_at is not None and barrier.sent_at > self._opened_at
 
     def kept(self, topic: Topic) -> TopicSubscription | None:
-        """Returns the topic if it has a kept view that may serve."""
+        """Returns the topic if it has a cached response that may be served."""
         found = self._topics.get(topic) or self._kept.get(topic)
         return None if found is None or self.confirmations.valid_at(found) is None else found
 
     def read_near(self, topic: Topic, near: NearTopics, now: float) -> View | None:
-        """Returns a service or node that is not subscribed, as the catalog of this process has it now; None if the stream has to bring it.
-        A name gets a view when it was rendered again, or has changed. Entries that have not changed stay in the view, with all that was
-        rendered from them."""
+        """Reads an unsubscribed service or node directly from the catalog in this process. Returns None if the stream must be used instead.
+
+        The response is cached, and becomes a full view when it has been rendered twice, or has changed. Unchanged entries stay in the view,
+        with everything that was rendered from them.
+        """
         version, found = (self._opened_at, near.version(topic)), self._kept.get(topic)
         if found is not None and found.version == version:
             found.kept_at = now
@@ -174,7 +187,7 @@ class Subscriptions:
             self._kept.take(topic)
             self._update_near(found, content)
         found.version, found.visible_set, found.kept_at, found.view.hides = version, content.visible_set, now, content.hides
-        self.confirmations.confirm(found)  # the hub compares it with the catalog before it serves
+        self.confirmations.confirm(found)  # the hub compares it with the catalog before serving it
         self._kept.share(found)
         self._kept.put(found)
         return found.view
@@ -186,7 +199,7 @@ class Subscriptions:
             gone = [Entry(entry.key, content.index, None) for entry in view.entries() if entry.key not in keys]
             view.apply(content.index, [*gone, *(entry for entry in content.entries if view.get(entry.key) != entry)])
         else:
-            view.history = ""  # so it takes any index
+            view.history = ""  # so that the view accepts any index
             view.load(self.history.name, content.index, content.entries)
 
     def covers(self, barrier: Barrier, subscription: TopicSubscription) -> bool:
@@ -210,8 +223,11 @@ class Subscriptions:
         return sum(subscription.live_at is not None for subscription in self._topics.values())
 
     def open(self, cluster_id: str, relation: Relation = Relation.SAME, *, tells_changes: bool = False) -> None:
-        """Starts a stream: subscribes to every topic, the lists first. A topic is resumed if its view is of the server's log. ``relation``
-        is what the server says about ``history.place``. Raises ``Resync`` if the server would take a view back in time."""
+        """Starts a stream, and subscribes to every topic, the lists first. A topic is resumed if its view comes from the server's log.
+
+        ``relation`` says how the server's log relates to the last log position that this process has seen. Raises ``Resync`` if the server
+        would take a view back in time.
+        """
         if cluster_id != self.cluster_id or relation is Relation.OTHER:
             self.forget()
         elif relation is Relation.UNKNOWN:
@@ -232,7 +248,7 @@ class Subscriptions:
         self._lists.update(each for each in lists if each.loaded)
 
     def _forget_addresses(self) -> None:
-        """An older server would end the stream if it were asked to confirm the response about an address."""
+        """Drops all responses about addresses. An older server would close the stream if it had to confirm one."""
         self.changes += 1
         for subscription in (*self._topics.values(), *self._kept):
             if subscription.topic.kind is TopicKind.ADDRESS:
@@ -240,18 +256,18 @@ class Subscriptions:
                 self._kept.take(subscription.topic)
 
     def widen(self) -> None:
-        """Releases the topics that a server of version 0.2 does not know. Their readers then find the larger ones."""
+        """Releases the topics that a server of version 0.2 does not know. Their readers then use broader topics instead."""
         for subscription in [each for each in self._topics.values() if for_older_server(each.topic) is not each.topic]:
             self._withdraw(subscription)
             self.settled.append(subscription)
 
     def size(self, *, of_keys: bool) -> int:
-        """About how many bytes of memory the views of keys and sessions take, or all others. Kept views do not count."""
+        """Returns the approximate memory in bytes of the views of keys and sessions, or of all others. Cached responses do not count."""
         return self._room.size(of_keys=of_keys)
 
     def forget(self) -> None:
-        """Lets no view be read until its next snapshot, because the log that it shows is gone. The entries stay until then, so that a
-        reader that already has the view does not find it empty. The caller must close the stream, if there is one."""
+        """Makes every view unreadable until its next snapshot, because the log that it came from was replaced. The entries stay until then,
+        so that a reader that already has the view does not find it empty. The caller must close the stream, if there is one."""
         self.history.begin(Place())
         self.changes += 1
         for subscription in self._topics.values():
@@ -259,14 +275,14 @@ class Subscriptions:
         self._forget_kept(self.history.name)
 
     def _forget_kept(self, history: str) -> None:
-        """Forgets the kept views that are not of this history."""
+        """Forgets the cached responses that do not come from the log named ``history``."""
         for subscription in (*self._topics.values(), *self._kept):
             if not subscription.loaded and subscription.view.history != history:
                 subscription.outdate()
                 self._kept.take(subscription.topic)
 
     def close(self) -> None:
-        """Ends the stream. The views keep their state."""
+        """Handles the end of the stream. The views keep their state."""
         self._opened_at = None
         self._numbers.clear()
         self._outbox.clear()
@@ -282,7 +298,7 @@ class Subscriptions:
 
     @property
     def keys_passed(self) -> int:
-        """Grows while subscriptions of keys and sessions wait in a line that moves."""
+        """A counter that increases while the queue of key and session subscriptions makes progress."""
         return self._outbox.passed
 
     def topic_of(self, number: int) -> Topic | None:
@@ -295,7 +311,7 @@ class Subscriptions:
         return self._outbox.take()
 
     def snapshot(self, part: SnapshotPart) -> TopicSubscription | None:
-        """Takes a part of a snapshot. A live topic can get one too, because a server may prefer a snapshot to many deltas."""
+        """Handles a part of a snapshot. A live topic can get one too, because a server may prefer a snapshot to many deltas."""
         subscription = self._numbers.get(part.subscription)
         if subscription is None:
             return None
@@ -323,7 +339,7 @@ class Subscriptions:
             if part.once and not (part.more or subscription.view.lasts):
                 return self._first_response(subscription, part, entries)
             subscription.parts, subscription.parts_size = [], 0
-            if part.more and not subscription.is_early:  # a large response is a subscription, so that no further reader begins it again
+            if part.more and not subscription.is_early:  # a large response becomes a subscription, so that no further reader restarts it
                 subscription.is_question = False
                 subscription.make_view()
         size = sum(map(weight, entries))
@@ -339,15 +355,19 @@ class Subscriptions:
         return self._answered(subscription, part.index, is_fresh=part.fresh)
 
     def _load(self, subscription: TopicSubscription, last: SnapshotPart) -> TopicSubscription | None:
+        """Loads a complete snapshot into the view. If ``last.like`` is set, the server has referred to an identical subscription instead of
+        sending entries."""
         view, index, example = subscription.make_view(), last.index, self._numbers.get(last.like)
         if (subscription.loaded or subscription.kept_at is not None) and view.history != self.history.name:
-            index = max(index, view.index)  # the server is past the view, and the topic was the same then: its index need not go back
+            # the server is ahead of the view, and the topic had the same content then, so the index need not go back
+            index = max(index, view.index)
         if last.like and (example is None or (example.view.history, example.view.index, index) != (self.history.name, index, last.index)):
-            subscription.may_share = False  # the example was released meanwhile, or is ahead of this server
+            subscription.may_share = False  # the identical subscription was released meanwhile, or is ahead of this server
             self._request(subscription, once=False)
             return None
         if subscription.is_early and not last.once and not (subscription.parts if example is None else len(example.view)):
-            self._postpone(subscription)  # the server has made it a subscription, which would deny the name
+            # the lagging server has made it a subscription, whose empty view would say that the name does not exist
+            self._postpone(subscription)
             return None
         parts, size = subscription.parts or (), subscription.parts_size
         subscription.parts, subscription.parts_size, subscription.reloads_at = None, 0, None
@@ -364,6 +384,7 @@ class Subscriptions:
         return self._live(subscription)
 
     def delta(self, delta: Delta) -> TopicSubscription | None:
+        """Applies a change to all views that it is addressed to."""
         receivers = [each for number in (delta.subscription, *delta.also) if (each := self._numbers.get(number)) is not None]
         if not receivers:
             return None
@@ -381,7 +402,7 @@ class Subscriptions:
         )
         self.changes += 1
         for each in others:
-            each.view.apply(delta.index, entries)  # does nothing if the view has got it with the first
+            each.view.apply(delta.index, entries)  # does nothing if the view was updated together with the first one
             if self._caught_up(each):
                 self.settled.append(each)
         came_live = self._caught_up(first)
@@ -394,6 +415,7 @@ class Subscriptions:
         return entries if self.translate is None else tuple(map(self.translate, entries))
 
     def resumed(self, resumed: Resumed) -> TopicSubscription | None:
+        """Handles the server's notice that it continues from the view's index instead of sending a snapshot."""
         subscription = self._numbers.get(resumed.subscription)
         if subscription is None:
             return None
@@ -406,7 +428,7 @@ class Subscriptions:
         return self._caught_up(subscription)
 
     def ended(self, ended: Ended) -> TopicSubscription | None:
-        """Removes a subscription that the server ended, and returns it. Returns None if it goes on with another token."""
+        """Removes a subscription that the server has cancelled, and returns it. Returns None if the topic is requested again instead."""
         subscription = self._numbers.get(ended.subscription)
         if subscription is None:
             return None
@@ -427,13 +449,13 @@ class Subscriptions:
         return subscription
 
     def notice(self, notice: KeptNotice) -> None:
-        """Takes what the server says about kept responses."""
+        """Handles a notice in which the server confirms or invalidates cached responses."""
         if notice.mark == ALL_MARKS:
             self.confirmations.begin_round((*self._kept, *self._topics.values()), is_told=True)
             return
         refused = self.confirmations.told(notice)
         if refused is not None and refused.topic.kind is TopicKind.ADDRESS and refused.topic not in self._topics:
-            # The index of an address rises with every registration, so only a new answer shows whether the address has changed.
+            # The index of an address rises with every registration, so only a new response shows whether the address has changed.
             self._request(self._add(refused.topic, refused.last_used), once=True)
 
     def sweep(self, now: float) -> None:
@@ -442,7 +464,7 @@ class Subscriptions:
         self._room.sweep(now, self._idle_s)
 
     def _add(self, topic: Topic, now: float) -> TopicSubscription:
-        """Returns the topic, which is added if it is not here."""
+        """Returns the record of a topic. If the topic is not tracked yet, adds it, starting from its cached response if there is one."""
         subscription = self._topics.get(topic)
         if subscription is None:
             self._room.make_place()
@@ -463,9 +485,12 @@ class Subscriptions:
             self._outbox.add(subscription)
 
     def _change_token(self, subscription: TopicSubscription, *, is_outdated: bool) -> bool:
-        """Requests a topic again with another token that sees the same, because the readers must not fail for the one that was lent to
-        them. Returns False if there is no other. ``is_outdated``: the token is gone or changed, which this process may not know yet. Any
-        other refusal is the same for all that see the same."""
+        """Requests a topic again with another token that has the same visible set. Returns False if there is no such token.
+
+        Readers share a topic, and must not fail because of the token that happened to be used for it. ``is_outdated`` means that this token
+        was deleted or changed, which this process may not know yet. Any other refusal applies equally to all tokens with the same visible
+        set.
+        """
         if is_outdated:
             subscription.refused += (subscription.token,)
         if self.token_of(subscription.topic, subscription.refused) in ("", subscription.token):
@@ -476,6 +501,7 @@ class Subscriptions:
         return True
 
     def _subscribe(self, subscription: TopicSubscription) -> Subscribe:
+        """Gives the topic a number on the stream, and returns its request."""
         self._last_number += 1
         subscription.number, subscription.subscribed_at = self._last_number, next(self._positions)
         self._numbers[self._last_number] = subscription
@@ -487,7 +513,7 @@ class Subscriptions:
         once, may_share = subscription.is_question, subscription.may_share and bool(subscription.topic.visible_set)
         subscription.may_share, subscription.is_early = True, once and self.history.awaited > 0
         limit = 0 if subscription.loaded else self._room.view_bytes
-        if not (once and self.fresh_responses) or subscription.is_early:  # only a barrier tells if the log was put back
+        if not (once and self.fresh_responses) or subscription.is_early:  # only a barrier reveals whether the log was rolled back
             subscription.consistency = Consistency.STALE
         return Subscribe(
             subscription.number,
@@ -504,7 +530,8 @@ class Subscriptions:
         )
 
     def _drop(self, subscription: TopicSubscription) -> None:
-        """Releases a topic whose token may no longer see what the topic stands for. Its readers have to find out what they may see."""
+        """Releases and empties a topic whose token no longer has the topic's visible set. Its readers must look up their permissions
+        again."""
         subscription.outdate()
         self._release(subscription)
         subscription.drop()
@@ -516,7 +543,7 @@ class Subscriptions:
         if subscription.resumes_to is None or subscription.view.index < subscription.resumes_to:
             return None
         subscription.resumes_to = None
-        if not subscription.loaded:  # it has resumed from a kept view
+        if not subscription.loaded:  # it has resumed from a cached response
             subscription.loaded, subscription.kept_at = True, None
             self.changes += 1
         return self._live(subscription)
@@ -532,7 +559,8 @@ class Subscriptions:
         return subscription
 
     def _answered(self, subscription: TopicSubscription, index: int, *, is_fresh: bool) -> TopicSubscription | None:
-        """Ends a question, and keeps its view. ``index`` is that of the response. Returns None if the question has to be asked again."""
+        """Completes a one-shot read, and caches its view. ``index`` is the index of the response. Returns None if the read must be sent
+        again."""
         if not subscription.is_question:
             raise Resync(f"{subscription.topic} was answered once where that was not asked")
         if subscription.is_early and not (self.history.awaited and len(subscription.view)):
@@ -555,7 +583,8 @@ class Subscriptions:
         self._outbox.postpone(subscription)
 
     def _is_unread(self, subscription: TopicSubscription) -> bool:
-        """Whether nobody has used a topic lately, and nothing depends on it. With a server of version 0.2, the lists find all names."""
+        """Whether a topic has not been used lately, and nothing depends on it. With a server of version 0.2, all name lookups depend on the
+        lists, so only keys and sessions qualify."""
         if subscription.pins or self.clock() - subscription.last_used < UNREAD_S:
             return False
         return self.takes_questions or subscription.topic.kind in KEYS_AND_SESSIONS
@@ -574,6 +603,7 @@ class Subscriptions:
         subscription.view.announce()
 
     def _release(self, subscription: TopicSubscription) -> None:
+        """Unsubscribes from a topic, and moves it to the cache if it is a service or node."""
         del self._topics[subscription.topic]
         self.changes += 1
         if subscription.live_at is not None:
