@@ -52,8 +52,11 @@ class Manager:
         self._lock = threading.Lock()
         self._start_is_over = threading.Event()
         self._ready_at = self._latest = time.monotonic() + START_LIMIT_S
-        self._status, self._told = "Starting", ""
-        self._is_ready = self._is_stopping = self._failed = False
+        self._status = "Starting"
+        self._told = ""
+        self._is_ready = False
+        self._is_stopping = False
+        self._failed = False
         if self._socket is not None:
             self._socket.setblocking(False)
 

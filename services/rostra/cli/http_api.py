@@ -64,7 +64,9 @@ class ApiResponse:
     """A complete response. The names of the headers are in lower case."""
 
     def __init__(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
-        self.status, self.headers, self.body = status, headers, body
+        self.status = status
+        self.headers = headers
+        self.body = body
 
 
 class GatewayElsewhere(Unavailable):

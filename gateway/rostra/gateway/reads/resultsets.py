@@ -284,7 +284,8 @@ class ResultSets:
         self._kept_bytes = 0
         self._by_length: dict[int, ResultSet] = {}
         self._long_keys: dict[Hashable, None] = {}
-        self._key_bytes = self._period = 0
+        self._key_bytes = 0
+        self._period = 0
 
     def __len__(self) -> int:
         return len(self._sets)

@@ -98,7 +98,8 @@ class HttpProtocol(asyncio.Protocol):
         self._held = b""
         """The bytes of a blocking query that is deferred during a burst, not yet parsed."""
         self._parser: httptools.HttpRequestParser | None = None
-        self._in_message = self._in_line = False
+        self._in_message = False
+        self._in_line = False
         self._receiving: Cycle | None = None
         """Exists from the end of the head to the end of the body."""
         self._url = b""

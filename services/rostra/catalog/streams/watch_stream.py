@@ -119,8 +119,15 @@ class _Line:
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.count = self.long_name_bytes = self.in_flight = self.unasked = 0
+        self.count = 0
+        """The number of subscriptions in the group."""
+        self.long_name_bytes = 0
+        self.in_flight = 0
+        """The bytes of snapshots that were sent but not yet acknowledged."""
+        self.unasked = 0
+        """The part of ``in_flight`` for which no receipt has been requested yet."""
         self.waiting: OrderedDict[int, _WatchedTopic] = OrderedDict()
+        """The subscriptions that need a snapshot, or more parts of one, by number."""
 
 
 class _WatchedTopic:

@@ -64,7 +64,9 @@ class Presence:
         self._application = application
         self._close = close
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._leaving, self._hurried, self._known = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._leaving = asyncio.Event()
+        self._hurried = asyncio.Event()
+        self._known = asyncio.Event()
         self._is_hurried = self._is_replaced = False
         self._end_by: float | None = None
         self._complaint = ""

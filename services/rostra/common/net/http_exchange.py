@@ -219,7 +219,8 @@ class _Gunzip:
         self._tail = tail
         self._waiting = bytearray()
         self._member = zlib.decompressobj(zlib.MAX_WBITS | 16)
-        self._is_corrupt = self._is_plain = False
+        self._is_corrupt = False
+        self._is_plain = False
 
     def write(self, data: bytes) -> None:
         if not self.total:

@@ -57,7 +57,8 @@ class Reading(Struct, frozen=True):
 
 class _Samples:
     def __init__(self) -> None:
-        self.count, self.sum = 0, 0.0
+        self.count = 0
+        self.sum = 0.0
         self.latest: deque[tuple[float, float]] = deque(maxlen=KEPT)
 
 

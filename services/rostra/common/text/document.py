@@ -82,7 +82,8 @@ class SyntaxProblem(Exception):
 
     def __init__(self, message: str, line: int, column: int) -> None:
         super().__init__(message)
-        self.line, self.column = line, column
+        self.line = line
+        self.column = column
 
 
 def read_json(text: str, *, about_comments: str = f"{NO_COMMENTS}, HCL has: name the file .hcl") -> Table:

@@ -23,7 +23,8 @@ class LogClock:
     observed, such as its own downtime, is left out."""
 
     def __init__(self, time_ns: int, now: float) -> None:
-        self._time_ns, self._at = time_ns, now
+        self._time_ns = time_ns
+        self._at = now
         self._date_lead_ns: int | None = None
 
     def set(self, time_ns: int, now: float) -> None:

@@ -21,7 +21,8 @@ class Pacing:
     def __init__(self, longest_s: float) -> None:
         self.longest_s = longest_s
         self.delay_s = 0.0
-        self._began_at = self._active_at = -math.inf
+        self._began_at = -math.inf
+        self._active_at = -math.inf
 
     def proposed(self, now: float) -> None:
         """Records that entries were proposed, and updates the delay."""

@@ -281,9 +281,11 @@ class Callers:
     async def permissions(self, secret: str) -> TokenPermissions:
         """Returns the permissions of a token. Raises ``PermissionDenied`` if it is unknown or has expired, and ``Unavailable`` if no server
         responds."""
-        return self.permissions_now(secret) or await (
-            self._recovery_permissions if secret in self._recovery else self._catalog_permissions
-        )(secret)
+        if cached := self.permissions_now(secret):
+            return cached
+        if secret in self._recovery:
+            return await self._recovery_permissions(secret)
+        return await self._catalog_permissions(secret)
 
     async def refresh(self, secret: str) -> None:
         """Waits until the cached permissions of a token reflect every acknowledged revocation. Call it before a change that only this

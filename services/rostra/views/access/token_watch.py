@@ -91,11 +91,22 @@ class _Token:
 
     def __init__(self, number: int, secret: str) -> None:
         self.number = number
+        """Identifies the token in the messages of the stream."""
         self.secret = secret
         self.shared: _Shared | None = None
-        self.accessor_id = self.history = ""
-        self.expiration_ns = self.index = self.stream = self.askers = 0
+        """The token's grants. None while the token is not known to be valid."""
+        self.accessor_id = ""
+        self.expiration_ns = 0
+        self.index = 0
+        """The log index at which the server reported this state."""
+        self.history = ""
+        """The name of the log that this index belongs to."""
+        self.stream = 0
+        """The number of the stream on which the server has responded; 0 while a response is awaited."""
+        self.askers = 0
+        """The number of lookups that wait for this token."""
         self.is_doubted = False
+        """Whether the response may be outdated, and counts only after a barrier."""
         self.error: RostraError | None = None
 
     @property

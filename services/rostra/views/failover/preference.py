@@ -18,8 +18,17 @@ class Preference:
     """The preferred server of one hub, and the time from which the hub should use it."""
 
     def __init__(self, limits: HubLimits, rng: random.Random) -> None:
-        self._limits, self._rng, self._lot, self._key = limits, rng, rng.random(), rng.randbytes(8)
-        self._preferred, self._losses, self._due = "", 0, 0.0
+        self._limits = limits
+        self._rng = rng
+        self._lot = rng.random()
+        """A random number from 0 to 1. The hubs with the lowest numbers prefer the leader."""
+        self._key = rng.randbytes(8)
+        """This hub's key for rendezvous hashing."""
+        self._preferred = ""
+        self._losses = 0
+        """How often the hub has lost the preferred server; at most 3."""
+        self._due = 0.0
+        """When the hub should move to the preferred server. Randomized, so that the hubs do not all move together."""
 
     def rank(self, address: str) -> bytes:
         return rank(self._key, address)

@@ -72,34 +72,72 @@ class TopicSubscription:
         else:
             self.view = OneShotView(topic) if topic.kind in NAMED else View(topic)
         self.loaded = False
+        """Whether the view has a snapshot, and may be read."""
         self.last_used = now
         self.pins = 0
+        """The number of users that protect the topic from being released."""
         self.is_preloaded = False
+        """Whether one of the pins belongs to ``rostra.views.preloader``."""
         self.visible_set = ""
+        """The visible set of the last snapshot."""
         self.is_question = False
-        self.questions = self.answered_at = 0
-        self.consistency = self.answered_as = Consistency.STALE
-        self.mark = self.confirmed_in = self.changed_index = self.merged_index = 0
+        """Whether the current request is a one-shot read."""
+        self.questions = 0
+        """The number of recent one-shot reads. After a few, the topic is subscribed."""
+        self.answered_at = 0
+        """The sequence number of the last one-shot request that got a response."""
+        self.consistency = Consistency.STALE
+        """The consistency that the pending one-shot read demands."""
+        self.answered_as = Consistency.STALE
+        """The consistency that the last one-shot response proved."""
+        self.mark = 0
+        """Identifies the cached response in the messages of the stream."""
+        self.confirmed_in = 0
+        """The round in which a server confirmed the cached response (see ``confirmations``)."""
+        self.changed_index = 0
+        """The log index of the last change that a server has reported without its content."""
+        self.merged_index = 0
+        """The log index of the last delta that combined several changes."""
         self.place: Place | None = None
+        """The log position of the last snapshot or delta."""
         self.kept_at: float | None = None
+        """When the cached response was last known to be current. None if there is none, or the view is loaded again."""
         self.version: object = None
-        self.unread, self.unread_since = 0, now
+        """The version of the cached response, if it came from a catalog in this process."""
+        self.unread = 0
+        """The size in bytes of the changes since the last read."""
+        self.unread_since = now
+        """The time of that read."""
         self.may_share = True
+        """Whether the next request allows the server to refer to an identical subscription instead of sending a snapshot."""
         self.refusal: RostraError | None = None
+        """Why the topic was dropped, unless the cause was a change of permissions."""
         self.refused: tuple[str, ...] = ()
+        """The token secrets that the server has rejected for this topic since its last response."""
         self.forget_stream()
 
     def forget_stream(self) -> None:
         """Resets the attributes that are valid for only one stream."""
         self.number = 0
+        """The topic's number on the stream; 0 if it is not on the stream."""
         self.subscribed_at = 0
+        """The sequence number of the request; 0 until it is sent."""
         self.token = ""
+        """The token secret with which the topic was requested."""
         self.live_at: int | None = None
+        """The sequence number at which the topic became live; None until then."""
         self.parts: list[Entry] | None = None
+        """The entries of an incomplete snapshot."""
         self.parts_size = 0
+        """The size of those entries in bytes."""
         self.reloads_at: float | None = None
-        self.offered = self.is_early = False
+        """When a live topic started to receive a new snapshot."""
+        self.offered = False
+        """Whether the request allows the server to resume from the view's index instead of sending a snapshot."""
+        self.is_early = False
+        """Whether the one-shot read was sent to a server that may lag behind this process."""
         self.resumes_to: int | None = None
+        """The log index that the deltas of a resumed topic must reach."""
 
     def make_view(self) -> View:
         """Returns the view, after converting it to a full view if it is only a one-shot response."""

@@ -59,7 +59,9 @@ class _Status(aio.AbortError):
 
     def __init__(self, code: grpc.StatusCode, text: str, trailing: Metadata = ()) -> None:
         super().__init__(text)
-        self.code, self.text, self.trailing = code, text, trailing
+        self.code = code
+        self.text = text
+        self.trailing = trailing
 
 
 class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
