@@ -30,5 +30,5 @@ def _after_scheme(rest: str, mask: str) -> str:
     authority = _AUTHORITY.match(rest)
     if user_end := len(authority[1] or "") if authority else rest.rfind("@") + 1:
         rest = f"{mask}@{rest[user_end:]}"
-    place, mark, query = rest.partition("?")
-    return place + mark + _VALUE.sub(rf"\1{mask}", query)
+    location, mark, query = rest.partition("?")
+    return location + mark + _VALUE.sub(rf"\1{mask}", query)

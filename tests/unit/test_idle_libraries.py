@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from rostra.common.backup.places import Bucket
+from rostra.common.backup.destinations import Bucket
 from rostra.connecting import keepalive
 
 pytestmark = pytest.mark.ci

@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, HealthStatus, ServiceInstance
 from rostra.common.model.conditions import Conditions
-from rostra.common.model.plain import place_of
+from rostra.common.model.plain import endpoint_of
 from rostra.common.model.topics import Entry
 from rostra.envoy.v3 import discovery_pb2 as envoy
 
@@ -70,7 +70,7 @@ def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Ass
     admits = Conditions.of([tag]).admits_tags
     matching = [instance for instance in instances if admits(instance.tags)] if tag else instances
     unusable = [(instance, instance.problem) for instance in matching if instance.problem]
-    places: dict[tuple[str, int], list[Instance]] = {}
+    groups: dict[tuple[str, int], list[Instance]] = {}
     taken: set[tuple[str, int]] = set()
     # Of two instances with the same address, the healthy one counts.
     for instance in sorted((instance for instance in matching if instance.health is not None), key=lambda found: found.health != HEALTHY):
@@ -78,23 +78,23 @@ def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Ass
             unusable.append((instance, "another instance has the same address and port"))
         elif len(taken) < MAX_ENDPOINTS:
             taken.add(instance.address)
-            places.setdefault((instance.zone, instance.weight), []).append(instance)
+            groups.setdefault((instance.zone, instance.weight), []).append(instance)
         else:
             unusable.append((instance, f"the service has more than {MAX_ENDPOINTS} endpoints"))
-    is_near_enough = bool(zone) and _suffices(zone, matching, places)
-    localities = [_locality(place, places[place], int(is_near_enough and place[0] != zone)) for place in sorted(places)]
+    is_near_enough = bool(zone) and _suffices(zone, matching, groups)
+    localities = [_locality(group_key, groups[group_key], int(is_near_enough and group_key[0] != zone)) for group_key in sorted(groups)]
     return Assignment(envoy.ClusterLoadAssignment(cluster_name=name, endpoints=localities), unusable)
 
 
-def _suffices(zone: str, matching: Sequence[Instance], places: Mapping[tuple[str, int], Sequence[Instance]]) -> bool:
+def _suffices(zone: str, matching: Sequence[Instance], groups: Mapping[tuple[str, int], Sequence[Instance]]) -> bool:
     """Whether the instances of a zone can serve its clients alone, which needs at least half of them to be healthy. gRPC sends all calls to
     the first priority as long as any of its endpoints is up, however few there are."""
-    healthy = sum(instance.health == HEALTHY for place, found in places.items() if place[0] == zone for instance in found)
+    healthy = sum(instance.health == HEALTHY for group_key, found in groups.items() if group_key[0] == zone for instance in found)
     return healthy > 0 and 2 * healthy >= sum(instance.zone == zone and not instance.problem for instance in matching)
 
 
-def _locality(place: tuple[str, int], instances: Sequence[Instance], priority: int) -> envoy.LocalityLbEndpoints:
-    zone, weight = place
+def _locality(group_key: tuple[str, int], instances: Sequence[Instance], priority: int) -> envoy.LocalityLbEndpoints:
+    zone, weight = group_key
     found = envoy.LocalityLbEndpoints.FromString(b"".join(instance.encoded for instance in instances))
     # Java keeps only one of two localities with the same name, also if their priorities differ.
     found.locality.CopyFrom(envoy.Locality(zone=zone, sub_zone=str(weight)))
@@ -111,7 +111,7 @@ def _instance(entry: Entry, *, only_passing: bool) -> Instance:
     status = _status(instance)
     weight = service.weights.warning if status is HealthStatus.WARNING else service.weights.passing
     health = DRAINING if status is None else HEALTHY
-    address, problem = _address(*place_of(instance))
+    address, problem = _address(*endpoint_of(instance))
     is_left_out = (status is not None and not Conditions.usable(only_passing=only_passing).admits_status(status)) or weight <= 0
     weight = max(1, min(weight, MAX_WEIGHT))
     return Instance(

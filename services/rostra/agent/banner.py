@@ -55,8 +55,8 @@ def dev_role_banner(settings: Settings) -> str:
     }
     lines = [f"==> Starting rostra {roles.run[0]} {VERSION} in development mode. Do not use it in production."]
     for protocol, hosts, port in listeners.get(roles.run[0], ()):
-        places = [host if host.startswith(UNIX) else host_port(host, port) for host in hosts if port > 0]
-        lines += [f"{protocol:>8}: {place}" for place in ([IN_USE] if _is_taken(settings, protocol.lower()) else places)]
+        endpoints = [host if host.startswith(UNIX) else host_port(host, port) for host in hosts if port > 0]
+        lines += [f"{protocol:>8}: {endpoint}" for endpoint in ([IN_USE] if _is_taken(settings, protocol.lower()) else endpoints)]
     if address := roles.grpc_addr or roles.dev_addr:
         lines.append(f"{'gRPC':>8}: {address}")
     return "\n".join([*lines, ""])

@@ -132,7 +132,7 @@ def _several(each: Convert, name: str, value: Any) -> Any:
     if isinstance(value, str | bytes) or not isinstance(value, Iterable):
         return () if value == "" else (each(name, value),)
     given = tuple(value)
-    converted = tuple(each(f"{name}[{place}]", item) for place, item in enumerate(given))
+    converted = tuple(each(f"{name}[{position}]", item) for position, item in enumerate(given))
     return value if isinstance(value, list) and converted == given else converted
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
-from rostra.client.choosing import Chooser, Place, place_of
+from rostra.client.choosing import Chooser, Endpoint, endpoint_of
 from rostra.client.errors import BadSetting
 from rostra.client.values import Instance
 
@@ -77,7 +77,7 @@ class Call:
         self._limits = limits
         self._is_repeatable = is_repeatable
         self._tries = 0
-        self._tried: set[Place] = set()
+        self._tried: set[Endpoint] = set()
         self._wait_until: float | None = None
 
     def next_instance(self) -> Instance | None:
@@ -94,12 +94,12 @@ class Call:
         attempt, or None to give up."""
         if self.is_ended:
             return None
-        place, others = place_of(instance), self.chooser.instances(self.service, self.tag)
+        endpoint, others = endpoint_of(instance), self.chooser.instances(self.service, self.tag)
         for other in others:
-            if place_of(other) == place:
+            if endpoint_of(other) == endpoint:
                 self.chooser.avoid(other, self._limits.avoid)
-        self._tried.add(place)
-        has_untried = any(place_of(other) not in self._tried for other in others)
+        self._tried.add(endpoint)
+        has_untried = any(endpoint_of(other) not in self._tried for other in others)
         # a refused connection is fast and harmless, so it does not count as an attempt
         if failure is Failure.UNREACHED and self._may_wait():
             return 0.0 if has_untried else random.uniform(PAUSE_S / 2, PAUSE_S)

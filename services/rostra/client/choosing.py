@@ -19,7 +19,7 @@ from rostra.client.http import Http, path_of
 from rostra.client.values import CRITICAL, Instance, Known
 from rostra.client.watching import Watcher
 
-Place: TypeAlias = tuple[str, int]
+Endpoint: TypeAlias = tuple[str, int]
 """The address and the port of an instance. The worker processes of one server share them."""
 
 
@@ -31,7 +31,7 @@ def instances_in(answer: RawResponse, *, only_healthy: bool) -> tuple[Instance, 
     return tuple(instance for instance in answer.each(Instance.from_json) if not only_healthy or instance.status != CRITICAL)
 
 
-def place_of(instance: Instance) -> Place:
+def endpoint_of(instance: Instance) -> Endpoint:
     return instance.address, instance.port
 
 
@@ -45,7 +45,7 @@ class Chooser:
         self._avoided: dict[tuple[str, str], float] = {}
         """The monotonic time until which each instance is avoided, by its identity."""
 
-    def at_once(self, service: str, tag: str, tried: Collection[Place] = ()) -> Instance | None:
+    def at_once(self, service: str, tag: str, tried: Collection[Endpoint] = ()) -> Instance | None:
         """Returns an instance from the cached list without waiting, or None if the list is missing or empty. An endpoint in ``tried`` is
         chosen only if all have been tried."""
         found = self._lists.at_once((service, tag))
@@ -76,14 +76,14 @@ class Chooser:
     async def _list(self, service: str, tag: str, timeout: float | None) -> tuple[_List, bool]:
         return await self._lists.get((service, tag), self._http.timeout if timeout is None else timeout)
 
-    def _one_of(self, found: _List, tried: Collection[Place]) -> Instance:
+    def _one_of(self, found: _List, tried: Collection[Endpoint]) -> Instance:
         if not self._avoided and not tried:
             return random.choices(found.instances, cum_weights=found.summed_weights)[0]
         now = time.monotonic()
         for identity, end in list(self._avoided.items()):
             if end <= now:
                 self._avoided.pop(identity, None)
-        untried = [instance for instance in found.instances if place_of(instance) not in tried] or found.instances
+        untried = [instance for instance in found.instances if endpoint_of(instance) not in tried] or found.instances
         best = [instance for instance in untried if instance.identity not in self._avoided] or untried
         return random.choices(best, cum_weights=_summed_weights(best))[0]
 

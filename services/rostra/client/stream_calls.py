@@ -38,8 +38,8 @@ class Server:
         if self._agent.socket_path:
             return "127.0.0.1"
         try:
-            place = (self._agent.host, self._agent.port)
-            transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(asyncio.DatagramProtocol, remote_addr=place)
+            remote_address = (self._agent.host, self._agent.port)
+            transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(asyncio.DatagramProtocol, remote_addr=remote_address)
         except OSError as error:
             raise NotReachable(f"{self._settings.address}: {error.strerror or error}") from None
         own: str = transport.get_extra_info("sockname")[0]

@@ -59,7 +59,7 @@ __all__ = ["DEFINITION_FIELDS", "DEFINITION_TABLES", "FLAGS", "GROUPS", "SETTING
 
 
 def _tables_of(keys: Mapping[str, Key]) -> frozenset[str]:
-    return frozenset(path[:place] for path in keys for place, character in enumerate(path) if character == ".")
+    return frozenset(path[:offset] for path in keys for offset, character in enumerate(path) if character == ".")
 
 
 SETTING_TABLES: Final = _tables_of(SETTINGS)

@@ -181,10 +181,10 @@ def _expect(value: Any, holds: bool, what: str) -> Any:
 
 def _expect_strings(items: Iterable[tuple[object, object]]) -> None:
     """Raises ``ValueError`` unless every value is a string. ``items`` are the entries of a table, or the numbered items of a list."""
-    for place, item in items:
+    for label, item in items:
         if not isinstance(item, str):
             quotes = "" if isinstance(item, dict | list) else f': write "{shown(item)}"'
-            name = shown(place) if isinstance(place, str) else f"item {place}"
+            name = shown(label) if isinstance(label, str) else f"item {label}"
             raise ValueError(f"{name}: expected a string, not {described(item)}{quotes}")
 
 

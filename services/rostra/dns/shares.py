@@ -29,9 +29,9 @@ class Shares:
         self._warned_at: dict[str, float] = {}
 
     @contextmanager
-    def waiting_for(self, party: str, places: int) -> Iterator[None]:
-        """Holds one of the ``places`` for a query. Raises ``Busy`` if the upstream already has its share, and logs that once a minute."""
-        if self._held[party] >= places - self._held.total():
+    def waiting_for(self, party: str, slots: int) -> Iterator[None]:
+        """Holds one of the ``slots`` for a query. Raises ``Busy`` if the upstream already has its share, and logs that once a minute."""
+        if self._held[party] >= slots - self._held.total():
             self._warn(party)
             raise Busy(f"too many questions are waiting for {party}")
         self._held[party] += 1

@@ -27,7 +27,7 @@ SUCCEEDS_TAG: Final = "succeeds"
 server."""
 
 
-class Place(Struct, frozen=True):
+class MemberProfile(Struct, frozen=True):
     """The properties of this member that decide which servers it needs. ``is_enough`` is true for a server that needs no other server. In
     the WAN pool, only the servers of other datacenters count."""
 
@@ -43,9 +43,9 @@ class Belonging:
     """Tracks the alive servers and their clusters. ``cluster`` is this member's cluster ID, or empty if it is unknown. ``has_addresses``
     says whether join addresses are configured."""
 
-    def __init__(self, name: str, place: Place, cluster: str, *, has_addresses: bool) -> None:
-        self.place = place
-        self.cluster = "" if place.is_server and not place.is_pinned else cluster
+    def __init__(self, name: str, profile: MemberProfile, cluster: str, *, has_addresses: bool) -> None:
+        self.profile = profile
+        self.cluster = "" if profile.is_server and not profile.is_pinned else cluster
         self._name = name
         self._has_addresses = has_addresses
         self._servers: dict[str, str | None] = {}
@@ -60,14 +60,14 @@ class Belonging:
     @property
     def tags(self) -> dict[str, str]:
         """The gossip tags with which this member announces its cluster."""
-        if self.place.is_wan or not (self.cluster or self.place.is_server):
+        if self.profile.is_wan or not (self.cluster or self.profile.is_server):
             return {}
         return {CLUSTER_TAG: self.cluster} | ({SUCCEEDS_TAG: self._succeeds} if self._succeeds else {})
 
     @property
     def lacks_servers(self) -> bool:
         """Whether this member needs a server, and no alive server can belong to its cluster."""
-        return not self.place.is_enough and not self.possible_servers
+        return not self.profile.is_enough and not self.possible_servers
 
     @property
     def possible_servers(self) -> set[str]:
@@ -92,14 +92,14 @@ class Belonging:
         before = (self._servers.get(member.name, False), self.cluster, len(self._own_servers))
         datacenter, tag = member.tags.get("dc", ""), member.tags.get(CLUSTER_TAG)
         if member.name == self._name:
-            if self.place.is_server and not (self.place.is_pinned and self.cluster):
+            if self.profile.is_server and not (self.profile.is_pinned and self.cluster):
                 self.cluster = tag or ""
         elif (
             member.status is MemberStatus.ALIVE
             and is_server(member.tags, datacenter)
-            and (datacenter != self.place.datacenter) is self.place.is_wan
+            and (datacenter != self.profile.datacenter) is self.profile.is_wan
         ):
-            self._servers[member.name] = None if self.place.is_wan else tag
+            self._servers[member.name] = None if self.profile.is_wan else tag
             if member.tags.get(SUCCEEDS_TAG) == self.cluster:
                 self._own_servers.add(member.name)
         else:
@@ -125,7 +125,7 @@ class Belonging:
         means that other servers have just restored this member's cluster from a backup.
         """
         found = Counter(tag for tag in self._servers.values() if tag)
-        if found and not self.place.is_server:
+        if found and not self.profile.is_server:
             self._choose(min(found, key=lambda tag: (-found[tag], tag)), is_led=bool(is_led), is_restored=is_restored)
         self._own_servers |= {name for name, tag in self._servers.items() if tag and tag == self.cluster}
         if not self.lacks_servers:
@@ -137,7 +137,7 @@ class Belonging:
     def take_over(self, members: Iterable[Member]) -> None:
         """Makes this server adopt clients that have lost all their servers, by naming their cluster in its tags. Call it after this member
         was instructed to join. Does nothing on a client."""
-        if not (self.place.is_server and self.cluster):
+        if not (self.profile.is_server and self.cluster):
             return
         served = {"", self.cluster, *self._servers.values()}
         tags = (member.tags.get(CLUSTER_TAG, "") for member in members if member.status is MemberStatus.ALIVE)
@@ -154,11 +154,11 @@ class Belonging:
             self.cluster, self._own_servers = largest, set()
 
     def _report(self) -> None:
-        if self.place.is_wan:
+        if self.profile.is_wan:
             return
         own = self.cluster or next((tag for tag in self._servers.values() if tag), "")
         strangers = sorted(name for name, tag in self._servers.items() if tag and tag != own)
-        is_alone = self.lacks_servers and not self.place.is_server
+        is_alone = self.lacks_servers and not self.profile.is_server
         if not strangers or (is_alone and not self._has_tried):
             troubles.clear("other_cluster", source=self)
             return

@@ -26,7 +26,7 @@ from rostra.common.model.members import Member, MemberChange, MemberStatus
 from rostra.common.model.servers import RESTORED_TAG, ROLE_TAG, SERVER_ROLE
 from rostra.errors import BadRequest, ConfigError, Conflict, NotReady
 from rostra.gossip import transport
-from rostra.gossip.belonging import Belonging, Place
+from rostra.gossip.belonging import Belonging, MemberProfile
 from rostra.gossip.core import Core, CoreConfig
 from rostra.gossip.discovery import DiscoverySettings, PoolDiscovery
 from rostra.gossip.driver import Driver
@@ -115,7 +115,7 @@ class PoolConfig(Struct, frozen=True):
     rejoins_after_leave: bool = False
     """Join the known peers at start even if the last run ended with a graceful leave."""
 
-    place: Place | None = None
+    profile: MemberProfile | None = None
     """This member's datacenter and whether it is a server. With None, it needs no servers and belongs to no cluster."""
 
 
@@ -151,9 +151,9 @@ class Pool:
         self._key_changes = KeyChanges(self._persistence, self._finish_key_change)
         self._name_lost: asyncio.Future[Conflict] | None = None
         self._belonging: Belonging | None = None
-        self._is_client = config.place is not None and not config.place.is_server
+        self._is_client = config.profile is not None and not config.profile.is_server
         self._takes_over_until = 0.0
-        self._is_pinned = config.place is not None and config.place.is_pinned
+        self._is_pinned = config.profile is not None and config.profile.is_pinned
         known = self._persistence.load_peers() if self._is_pinned else self._known
         self.pinned_cluster = known.pinned_cluster
         self._keeps_cluster = False
@@ -166,7 +166,8 @@ class Pool:
         caller did not."""
         if self._sockets is None:
             self._known = self._persistence.load_peers()
-            is_server = self.config.place is not None and self.config.place.is_server  # a server rejoins after Ctrl-C, to keep the quorum
+            # a server rejoins after Ctrl-C, to keep the quorum
+            is_server = self.config.profile is not None and self.config.profile.is_server
             self.stays_out = (self._known.stays_out or (self._known.has_left and not is_server)) and not self.config.rejoins_after_leave
             keys = self._persistence.load_keys(self.config.keys)
             self._keyring = Keyring(keys, is_private=self.config.has_private_keys) if keys else None
@@ -221,10 +222,10 @@ class Pool:
         if not address.is_usable:
             raise ConfigError([f"advertise: other members cannot send to {address.host}; set an address that they can reach"])
         self._unheard = dict(known.members)
-        if config.place is not None:
+        if config.profile is not None:
             has_addresses = bool(config.start_join or config.retry_join)
             cluster = self.pinned_cluster if self._is_pinned else known.cluster
-            self._belonging = Belonging(config.name, config.place, cluster, has_addresses=has_addresses)
+            self._belonging = Belonging(config.name, config.profile, cluster, has_addresses=has_addresses)
         envelope = Envelope(
             entropy=os.urandom,
             keyring=self._keyring,
@@ -477,7 +478,7 @@ class Pool:
         if self._belonging is None or not self.ready.is_set() or self._core.serf.members.is_leaving:
             return
         now = asyncio.get_running_loop().time()
-        if is_led and self._belonging.place.is_server:
+        if is_led and self._belonging.profile.is_server:
             self._takes_over_until = now + TAKE_OVER_S
         if now < self._takes_over_until:
             self._belonging.take_over(self.members())

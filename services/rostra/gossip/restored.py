@@ -43,7 +43,7 @@ class RestoredCluster:
         suspected, declares them all dead, and transfers their names to the restored servers that claim them.
         """
         membership = self._membership
-        claimants = [place for place, claim in membership.claims.items() if _restores(claim.meta, cluster)]
+        claimants = [claimant for claimant, claim in membership.claims.items() if _restores(claim.meta, cluster)]
         if not claimants and not any(_restores(membership.nodes[name].meta, cluster) for name in others):
             self._seen_at = None
             return False
@@ -54,9 +54,9 @@ class RestoredCluster:
         for name in own:
             membership.accuse(name, now)
             membership.end_suspicion(name, now)
-        for place in claimants:
-            if (holder := membership.nodes.get(place.name)) is not None and holder.state is NodeState.DEAD:
-                membership.grant(place, now)
+        for claimant in claimants:
+            if (holder := membership.nodes.get(claimant.name)) is not None and holder.state is NodeState.DEAD:
+                membership.grant(claimant, now)
         return True
 
 

@@ -633,16 +633,16 @@ class LocalState:
         if before is not None:
             self._drop_check(check.check_id)
         service = self._services.get(check.service_id)
-        placed = replace(check, node=self.node.name, output="")
+        current = replace(check, node=self.node.name, output="")
         if service is not None:
-            placed = replace(placed, service_name=service.service.name, service_tags=service.service.tags)
+            current = replace(current, service_name=service.service.name, service_tags=service.service.tags)
         if before is not None:
-            placed = replace(placed, status=before.check.status, output=before.check.output)
+            current = replace(current, status=before.check.status, output=before.check.output)
         ttl_s = check.definition.ttl_s
         if before is None:
-            self._checks[check.check_id] = CheckState(placed, check)
+            self._checks[check.check_id] = CheckState(current, check)
         else:
-            self._checks[check.check_id] = replace(before, check=placed, registered=check, ttl_deadline=None, critical_since=None)
+            self._checks[check.check_id] = replace(before, check=current, registered=check, ttl_deadline=None, critical_since=None)
         if ttl_s:
             self._timed[check.check_id] = None
             self._live_until(check.check_id, now + ttl_s)

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.history import Place
+from rostra.common.model.history import LogPosition
 from rostra.common.model.topics import Topic
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.errors import RostraError
@@ -125,13 +125,13 @@ class NearTopics(Protocol):
     def applied_index(self) -> int: ...
 
     @property
-    def place(self) -> Place: ...
+    def position(self) -> LogPosition: ...
 
     def version(self, topic: Topic) -> tuple[int, int]:
         """Returns a value that changes whenever ``read`` may return something else."""
         ...
 
-    def read(self, topic: Topic, secret: str, seen: Place) -> SnapshotPart | None:
+    def read(self, topic: Topic, secret: str, seen: LogPosition) -> SnapshotPart | None:
         """Returns what the token may see of a topic, sharing the catalog's own records. Returns None if the topic is large, the token is
         not known yet, or the log may lack the entry ``seen``. The topic must then be fetched over the Watch stream."""
         ...

@@ -10,7 +10,7 @@ import pytest
 
 from rostra.common.backup.consul_fields import OWN, to_consul
 from rostra.common.backup.reader import SnapshotReader
-from rostra.common.backup.records import PlacedService, identify
+from rostra.common.backup.records import ServiceOnNode, identify
 from rostra.common.model.access import MANAGEMENT_POLICY, AuthMethod, Link, Policy, SetAccess, Token
 from rostra.common.model.catalog import CoordinateUpdate, Weights
 from rostra.common.model.key_history import HistoryChange, HistoryPrefix, PastChange
@@ -111,7 +111,7 @@ def in_consul_1_8(record: Any) -> Any:
             return value
         return {name: stored(each) for name, each in value.items() if name not in newer and not name.startswith(OWN)}
 
-    return stored(to_consul(record.service if isinstance(record, PlacedService) else record))
+    return stored(to_consul(record.service if isinstance(record, ServiceOnNode) else record))
 
 
 def test_consul_restores_every_field_and_what_only_rostra_accepts(consul: Agent) -> None:

@@ -15,7 +15,7 @@ import pytest
 
 from rostra.catalog.backup.destinations import BucketDestination
 from rostra.common.backup.archive import ArchiveWriter, Meta
-from rostra.common.backup.places import START_BYTES, Bucket
+from rostra.common.backup.destinations import START_BYTES, Bucket
 from rostra.common.backup.seal import new_key, seal
 from rostra.common.backup.sources import open_backup
 from rostra.errors import BadRequest

@@ -26,7 +26,7 @@ from rostra.catalog.topics.watched_keys import WatchedKeys
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import Place, Relation
+from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
 from rostra.common.model.proto_topics import entry_from_proto
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
@@ -245,8 +245,8 @@ class Stream:
         self._sent_at = self._answered_at = 0.0
         self._session = WatchState(self._wake)
         catalog.streams.append(self)
-        self.relation = catalog.state.relation(hub.subscriptions.history.place)
-        self._place = hub.subscriptions.history.place if self.relation is Relation.AHEAD else catalog.state.place
+        self.relation = catalog.state.relation(hub.subscriptions.history.position)
+        self._place = hub.subscriptions.history.position if self.relation is Relation.AHEAD else catalog.state.position
 
     def send(self, request: Subscribe | Unsubscribe | BarrierRequest) -> None:
         self._sent_at = max(self._sent_at, self.world.now + self.world.some(0.03))
@@ -289,7 +289,7 @@ class Stream:
         events = [_event(send) for send in sends]
         relation = self.catalog.state.relation(self._place)
         if relation is Relation.SAME:
-            self._place = self.catalog.state.place
+            self._place = self.catalog.state.position
             events = events and [self._place, *events]
         elif relation is not Relation.AHEAD:
             self.break_off()
@@ -397,7 +397,7 @@ class Hub:
                 self.subscriptions.snapshot(event)
             case Resumed():
                 self.subscriptions.resumed(event)
-            case Place():
+            case LogPosition():
                 self.subscriptions.history.reached(event)
             case BarrierResponse(error=None) if self.subscriptions.history.is_lost(event.index):
                 self.drops += 1

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from rostra.common.backup.archive import ArchiveWriter, Meta
 from rostra.common.backup.consul_state import Type, write_state
-from rostra.common.backup.records import PlacedService, Record
+from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model.access import Link, Policy, Token
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 from rostra.common.model.keys import KeyValue
@@ -25,7 +25,7 @@ from .conftest import FakeAgent, Rostra
 
 META = Meta(id="2-12-1", cluster="", datacenter="dc1", index=12, term=2, time="", software="")
 NODE = Node("n1", "127.0.0.1")
-WEB = PlacedService("n1", Service("web", "web", meta={"a": ""}))
+WEB = ServiceOnNode("n1", Service("web", "web", meta={"a": ""}))
 BEAT = Check("n1", "beat", "beat", HealthStatus.PASSING, type="ttl")
 SESSION = Session("11111111-1111-1111-1111-111111111111", "n1", ttl="10s", lock_delay_ns=40 * 10**9)
 KEY = KeyValue(b"a/\xff", b"private value", session=SESSION.id, create_index=3, modify_index=4)
@@ -59,13 +59,13 @@ def file(tmp_path: Path) -> File:
 
 def test_what_each_product_makes_for_itself_is_no_difference(rostra: Rostra, file: File) -> None:
     second = changed((NODE, replace(NODE, meta={"consul-version": "1.22"})), (BEAT, replace(BEAT, output="ok", modify_index=9)))
-    outcome = rostra("move", "diff", file(STATE), file([*second, PlacedService("n1", Service("consul", "consul"))]))
+    outcome = rostra("move", "diff", file(STATE), file([*second, ServiceOnNode("n1", Service("consul", "consul"))]))
     assert (outcome.code, outcome.out) == (0, "Equal: 7 and 7 records\n")
 
 
 def test_differences_are_named_without_values_and_secrets(rostra: Rostra, file: File) -> None:
     second = changed(
-        (WEB, PlacedService("n1", Service("web", "web"))),
+        (WEB, ServiceOnNode("n1", Service("web", "web"))),
         (BEAT, None),
         (KEY, replace(KEY, value=b"private too", modify_index=5)),
         (TOKEN, replace(TOKEN, secret_id="private other")),

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.telemetry import troubles
-from rostra.gossip.belonging import Belonging, Place
+from rostra.gossip.belonging import Belonging, MemberProfile
 
 ALIVE, FAILED = MemberStatus.ALIVE, MemberStatus.FAILED
-CLIENT, SERVER = Place("dc1", is_server=False), Place("dc1", is_server=True)
+CLIENT, SERVER = MemberProfile("dc1", is_server=False), MemberProfile("dc1", is_server=True)
 
 
 @pytest.fixture(autouse=True)
@@ -27,7 +27,7 @@ def server(name: str, cluster: str | None, status: MemberStatus = ALIVE, datacen
     return Member(name, "10.0.0.1", 8301, tags, status, incarnation=1)
 
 
-def member(place: Place = CLIENT, cluster: str = "", *, has_addresses: bool = True) -> Belonging:
+def member(place: MemberProfile = CLIENT, cluster: str = "", *, has_addresses: bool = True) -> Belonging:
     return Belonging("me", place, cluster, has_addresses=has_addresses)
 
 
@@ -111,8 +111,8 @@ def test_clients_without_servers_follow_a_server_that_was_told_to_join_them() ->
 
 
 def test_the_only_server_lacks_none_and_in_the_wan_pool_only_other_datacenters_count() -> None:
-    assert not member(Place("dc1", is_server=True, is_enough=True)).lacks_servers
-    wan = member(Place("dc1", is_server=True, is_wan=True))
+    assert not member(MemberProfile("dc1", is_server=True, is_enough=True)).lacks_servers
+    wan = member(MemberProfile("dc1", is_server=True, is_wan=True))
     tell(wan, server("s2.dc1", None))
     assert wan.lacks_servers
     tell(wan, server("s1.dc2", "a", datacenter="dc2"), server("s1.dc3", "b", datacenter="dc3"))

@@ -6,7 +6,7 @@ import pytest
 from msgspec import structs
 
 from rostra.common.telemetry import troubles
-from rostra.gossip.belonging import Place
+from rostra.gossip.belonging import MemberProfile
 from rostra.gossip.joining import RetryJoin
 from rostra.gossip.swim.membership import NodeState
 from tests.support.ports import free_port
@@ -27,14 +27,16 @@ def _no_troubles():
 
 async def server(pools, name, cluster, bind_port=0, **tags):
     tags |= {"role": "rostra", "dc": "dc1", "port": "8300", "id": f"{name} of {cluster}"}
-    pool = await pools.start(name, tags=tags, place=Place("dc1", is_server=True), bind_port=bind_port, **SECURE)
+    pool = await pools.start(name, tags=tags, claimant=MemberProfile("dc1", is_server=True), bind_port=bind_port, **SECURE)
     pool.set_tags(tags | {"cluster": cluster})
     return pool
 
 
 async def client(pools, name, *addresses):
     tags = {"role": "rostra-client", "dc": "dc1"}
-    pool = await pools.start(name, tags=tags, place=Place("dc1", is_server=False), retry_join=RetryJoin(addresses, 0.05), **SECURE)
+    pool = await pools.start(
+        name, tags=tags, claimant=MemberProfile("dc1", is_server=False), retry_join=RetryJoin(addresses, 0.05), **SECURE
+    )
     await until(lambda: pool.joined_cluster == "lost")
     return pool
 

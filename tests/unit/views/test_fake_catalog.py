@@ -15,7 +15,7 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import Place
+from rostra.common.model.history import LogPosition
 from rostra.common.model.topics import NODES
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, WatchStream, prepare_write
 from rostra.common.role_clients.messages import BarrierRequest, Subscribe, Unsubscribe, WatchRequest
@@ -41,7 +41,7 @@ class Script:
 
     async def play(self) -> list[object]:
         first = await self._write(Registration(Node("a", "127.0.0.1"), service=Service("web", "web")))
-        async with self._watch(Place()) as (watch, step):
+        async with self._watch(LogPosition()) as (watch, step):
             cluster = watch.cluster_id
             await step(2, Subscribe(1, WEB, 0, "", once=True), Subscribe(2, service_topic("none"), 0, "", once=True))
             await step(1, Subscribe(3, WEB, first, cluster, once=True))
@@ -52,7 +52,7 @@ class Script:
             await watch.send_tokens(WatchTokens({FIRST_NUMBER: "unknown"}))
             await step(2, BarrierRequest(2, Consistency.DEFAULT, 60.0))
         last = await self._write(Deregistration("a", "web"))
-        async with self._watch(Place(last + 1)) as (watch, step):
+        async with self._watch(LogPosition(last + 1)) as (watch, step):
             await step(1, Subscribe(1, WEB, last + 1, cluster, once=True))
             await step(1, Subscribe(2, WEB, first, cluster, once=True))
             await step(3, Subscribe(3, WEB, first, cluster))
@@ -67,7 +67,7 @@ class Script:
         return result.index
 
     @asynccontextmanager
-    async def _watch(self, place: Place) -> AsyncIterator[tuple[WatchStream, Callable[..., Awaitable[None]]]]:
+    async def _watch(self, place: LogPosition) -> AsyncIterator[tuple[WatchStream, Callable[..., Awaitable[None]]]]:
         async def step(count: int, *requests: WatchRequest) -> None:
             await watch.send(*requests)
             while count:

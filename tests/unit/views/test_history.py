@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.common.model.history import Place, Relation, Timeline
+from rostra.common.model.history import LogPosition, Relation, Timeline
 from rostra.common.model.topics import NODES
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.errors import Resync
@@ -14,25 +14,25 @@ from rostra.views.subscriptions.table import Subscriptions
 @pytest.mark.parametrize(
     ("place", "relation"),
     [
-        (Place(), Relation.SAME),
-        (Place(13, 130), Relation.SAME),
-        (Place(10, 100), Relation.SAME),
-        (Place(13, 129), Relation.OTHER),
-        (Place(11, 111), Relation.OTHER),
-        (Place(14, 130), Relation.AHEAD),
-        (Place(99, 990), Relation.AHEAD),
-        (Place(99, 0), Relation.AHEAD),
-        (Place(99, 129), Relation.OTHER),  # a later entry is never older
-        (Place(9, 90), Relation.UNKNOWN),
-        (Place(12, 0), Relation.UNKNOWN),
-        (Place(9, 101), Relation.OTHER),  # an earlier entry is never newer
+        (LogPosition(), Relation.SAME),
+        (LogPosition(13, 130), Relation.SAME),
+        (LogPosition(10, 100), Relation.SAME),
+        (LogPosition(13, 129), Relation.OTHER),
+        (LogPosition(11, 111), Relation.OTHER),
+        (LogPosition(14, 130), Relation.AHEAD),
+        (LogPosition(99, 990), Relation.AHEAD),
+        (LogPosition(99, 0), Relation.AHEAD),
+        (LogPosition(99, 129), Relation.OTHER),  # a later entry is never older
+        (LogPosition(9, 90), Relation.UNKNOWN),
+        (LogPosition(12, 0), Relation.UNKNOWN),
+        (LogPosition(9, 101), Relation.OTHER),  # an earlier entry is never newer
     ],
 )
-def test_a_place_is_compared_with_the_entries_that_a_server_remembers(place: Place, relation: Relation) -> None:
+def test_a_place_is_compared_with_the_entries_that_a_server_remembers(place: LogPosition, relation: Relation) -> None:
     timeline = Timeline()
     for stamp in (100, 110, 120):
         timeline.add(stamp)
-    assert timeline.relation(place, Place(13, 130)) is relation
+    assert timeline.relation(place, LogPosition(13, 130)) is relation
 
 
 @pytest.fixture
@@ -40,7 +40,7 @@ def subscriptions() -> Subscriptions:
     """Without a stream, with the list of nodes at index 40."""
     subscriptions = Subscriptions(iter(range(1, 1000)), max_topics=8, idle_s=60.0)
     subscriptions.open("cluster")
-    subscriptions.history.reached(Place(50, 500))
+    subscriptions.history.reached(LogPosition(50, 500))
     subscriptions.snapshot(SnapshotPart(subscriptions.get_or_add(NODES, 0.0).number, 40, ()))
     subscriptions.close()
     return subscriptions

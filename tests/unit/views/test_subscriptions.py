@@ -10,7 +10,7 @@ import pytest
 
 from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import Place, Relation
+from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind, key_topic
 from rostra.common.role_clients.messages import Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import NoLeader, NotReady, Resync
@@ -285,7 +285,7 @@ def test_the_answer_of_a_server_that_tells_no_changes_counts_for_seconds_and_is_
 
 def ask_a_server_that_lags(subscriptions: Subscriptions, topic: Topic = WEB) -> TopicSubscription:
     """Opens a stream to a server that has not reached index 50, and sends a question at time 100."""
-    subscriptions.history.reached(Place(50, 1))
+    subscriptions.history.reached(LogPosition(50, 1))
     subscriptions.close()
     subscriptions.open(CLUSTER, Relation.AHEAD)
     asked = subscriptions.ask(topic, 100.0)
@@ -334,7 +334,7 @@ def test_after_a_denial_of_a_server_that_lags_the_question_waits_until_it_has_ca
     assert (questions(subscriptions), web.loaded, list(subscriptions.dropped)) == ([], False, [])
     assert subscriptions.kept(topic) is web
     assert [each.key for each in web.view.entries()] == ([] if denial == "empty" else ["a"]), "a removed instance does not return"
-    subscriptions.history.reached(Place(50, 1))
+    subscriptions.history.reached(LogPosition(50, 1))
     assert questions(subscriptions) == [topic]
     assert subscriptions.snapshot(SnapshotPart(web.number, 11, (), visible_set="shop", once=True)) is web
 
@@ -343,7 +343,7 @@ def test_a_server_that_has_caught_up_since_a_question_is_asked_again(subscriptio
     """It may have made the response before that."""
     subscriptions.open(CLUSTER)
     web = ask_a_server_that_lags(subscriptions)
-    subscriptions.history.reached(Place(50, 1))
+    subscriptions.history.reached(LogPosition(50, 1))
     assert subscriptions.snapshot(SnapshotPart(web.number, 10, (entry("a", 10),), once=True)) is None
     assert questions(subscriptions) == [WEB]
 
@@ -494,10 +494,10 @@ def test_the_entries_of_snapshots_and_deltas_are_translated(subscriptions: Subsc
 
 def test_direct_reads_follow_the_catalog_and_record_its_place_for_the_next_server(subscriptions: Subscriptions) -> None:
     near = SimpleNamespace(
-        version=lambda _: (near.place.index,), read=lambda *_: SnapshotPart(0, near.place.index, (entry("a", near.place.index),))
+        version=lambda _: (near.position.index,), read=lambda *_: SnapshotPart(0, near.position.index, (entry("a", near.position.index),))
     )
     subscriptions.open(CLUSTER)
     for index in (10, 10, 11, 11):
-        near.place = Place(index, 500)
+        near.position = LogPosition(index, 500)
         assert subscriptions.read_near(WEB, near, 0.0).get("a") == entry("a", index)
-        assert subscriptions.history.place == near.place
+        assert subscriptions.history.position == near.position

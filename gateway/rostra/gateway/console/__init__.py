@@ -28,7 +28,7 @@ These serve ``/v1/console``, which the pages, ``rostra status``, ``rostra explai
 ``troubles``       the verdicts on problems that processes and other nodes report about themselves
 ``split_servers``  the verdicts on servers that run as several processes: the log's disk, and agents too old to use them
 ``runners``        the verdict on whether any agent runs the checks of external nodes
-``places``         the coordinates of all nodes, for the map
+``node_map``         the coordinates of all nodes, for the map
 ``watch``          streams a list as server-sent events
 ``differences``    computes what changed between two responses
 ``events``         encodes and compresses such streams

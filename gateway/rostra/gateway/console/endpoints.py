@@ -14,7 +14,7 @@ from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.gateway.api.base.permissions import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, On, Right
-from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Handler, Route
+from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.dns import DnsCheck
@@ -22,8 +22,8 @@ from rostra.gateway.console.events import gzipped, plain
 from rostra.gateway.console.hidden import filter_headers, hidden_from, readable_by
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
+from rostra.gateway.console.node_map import NodeMap
 from rostra.gateway.console.parameters import invalid
-from rostra.gateway.console.places import Places
 from rostra.gateway.console.situation import Situation
 from rostra.gateway.console.status import Status
 from rostra.gateway.console.watch import Watches
@@ -75,7 +75,7 @@ class ConsoleEndpoints(Subject):
         self._situation = situation = Situation(context, lists)
         self._status = Status(context, situation)
         self._dns = DnsCheck(context)
-        self._places = Places(context, nodes)
+        self._node_map = NodeMap(context, nodes)
         self._watches = Watches()
         self._traffic = context.traffic
         self._watched: Mapping[str, Source] = {
@@ -90,7 +90,7 @@ class ConsoleEndpoints(Subject):
 
     def routes(self) -> Sequence[Route]:
         """Returns the routes. They take names in the query, because a path cannot express every name (``request.clean_path``)."""
-        route = partial(Route, "GET", checks=DEFAULT_PLACE, refusals=OLD_SERVERS, descriptions=DESCRIPTIONS)
+        route = partial(Route, "GET", checks=TENANCY_CHECKS, refusals=OLD_SERVERS, descriptions=DESCRIPTIONS)
         lists, situation, show = self._lists, self._situation, self._show
         rows = ("dc", "q", "state", "tag", "sort", "after", "limit")
         services, nodes, operator = (SEE_SERVICES, SEE_NODES), (SEE_NODES, SEE_SERVICES), Right(Resource.OPERATOR, READ, hides=True)
@@ -120,7 +120,7 @@ class ConsoleEndpoints(Subject):
                   answers_unchecked=True),
             route("/v1/console/traffic", "Shows the requests, errors and latency of this gateway in the last ten minutes.",
                   show(self.traffic), (Right(Resource.AGENT, READ, On.AGENT, hides=True),)),
-            route("/v1/console/coordinates", "Lists the network coordinates of the nodes, in compact form.", self._places.coordinates,
+            route("/v1/console/coordinates", "Lists the network coordinates of the nodes, in compact form.", self._node_map.coordinates,
                   (SEE_NODES,), ("dc",)),
             route("/v1/console/rights", "Lists the resources to which the token has any read access.",
                   self.permissions, (*services, SEE_KEYS, SEE_SESSIONS, operator), ("dc",)),

@@ -76,8 +76,8 @@ class _Changes:
     def after(self, index: int) -> tuple[int, bytes] | None:
         if not self.start <= index < self.end:
             return None
-        place = bisect_right(self._indexes, index)
-        return (self._indexes[place], self._messages[place]) if place < len(self._indexes) else (self.end, b"")
+        offset = bisect_right(self._indexes, index)
+        return (self._indexes[offset], self._messages[offset]) if offset < len(self._indexes) else (self.end, b"")
 
     def drop_oldest(self) -> None:
         self.start = self._indexes.pop(0)
@@ -130,8 +130,12 @@ class KeyFeed:
 
     def position_at(self, index: int) -> WatchPosition:
         """Returns a position of this feed. Only the newest one has a stamp, which identifies its log entry."""
-        place = self._subscription.place
-        return WatchPosition(cluster_id=self.scope, index=index, stamp=place.stamp if place is not None and place.index == index else 0)
+        last_position = self._subscription.position
+        return WatchPosition(
+            cluster_id=self.scope,
+            index=index,
+            stamp=last_position.stamp if last_position is not None and last_position.index == index else 0,
+        )
 
     async def can_resume(self, position: WatchPosition, resume: ResumeAtCatalog) -> bool:
         """Whether a client's position belongs to the current log. Watchers that resume from the same one share a call to the catalog."""

@@ -43,9 +43,9 @@ class ServerChannel:
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
-        self._calls = _Places(MAX_CALLS, "calls")
-        self._renewals = _Places(MAX_RENEWALS, "further renewals")
-        self._streams = _Places(MAX_STREAMS, "streams and blocking reads")
+        self._calls = _CallSlots(MAX_CALLS, "calls")
+        self._renewals = _CallSlots(MAX_RENEWALS, "further renewals")
+        self._streams = _CallSlots(MAX_STREAMS, "streams and blocking reads")
 
     def unary_unary(self, path: str) -> Any:
         return partial(self._ask, path)
@@ -76,13 +76,13 @@ class ServerChannel:
                 raise
 
         is_read = OPERATIONS.get(path) is Operation.READ
-        with _as_status(), self._places_for(path, request).taken():
+        with _as_status(), self._slots_for(path, request).taken():
             try:
                 return await self._servers.ask(attempt, Repeat.FREELY if is_read else Repeat.NEVER)
             except Unavailable as error:  # applications retry a call after this status
                 raise error if is_read or isinstance(error, NOT_DONE) else UnknownOutcome(MAY_BE_DONE) from None
 
-    def _places_for(self, path: str, request: bytes) -> _Places:
+    def _slots_for(self, path: str, request: bytes) -> _CallSlots:
         """Returns the slots that a call counts against. Blocking reads last for minutes, so they must leave room for writes; beyond that,
         they count as streams."""
         if path in URGENT and self._calls.is_full:
@@ -92,7 +92,7 @@ class ServerChannel:
         return self._calls
 
 
-class _Places:
+class _CallSlots:
     def __init__(self, limit: int, what: str) -> None:
         self.free = limit
         self._refusal = f"this agent passes on at most {limit} {what} at a time: use another agent, or a server"

@@ -156,8 +156,8 @@ def _refuse_replaced(value: object, path: str) -> None:
         for item in (*value, *value.values()):
             _refuse_replaced(item, path)
     elif isinstance(value, list | tuple):
-        for place, item in enumerate(value):
-            _refuse_replaced(item, f"{path}[{place}]")
+        for position, item in enumerate(value):
+            _refuse_replaced(item, f"{path}[{position}]")
 
 
 @lru_cache

@@ -32,7 +32,7 @@ _OPTIONS: Final = frozenset({"wait", "index", "stale", "consistent", "cached", "
 """The parameters that ``read_options`` uses."""
 _SAMENESS_GROUP: Final = ("sg", "sameness-group")
 """The documented name of this parameter, and the one that Go's client sends."""
-_PLACES: Final = frozenset({"partition", "peer", *_SAMENESS_GROUP})
+_TENANCY_PARAMETERS: Final = frozenset({"partition", "peer", *_SAMENESS_GROUP})
 _NOTE: Final = re.compile(r"(?:^|&)note=[^&]*")
 
 
@@ -221,7 +221,7 @@ def check_partition(request: Request) -> None:
     response."""
     if request.headers.get("x-consul-partition", "") not in ("", "default"):
         raise HttpError(400, f"Bad request: Invalid header: {_PARTITION.format('X-Consul-Partition')}")
-    if request.parameters.isdisjoint(_PLACES):
+    if request.parameters.isdisjoint(_TENANCY_PARAMETERS):
         return
     if request.parameters.get("partition") not in ("", "default"):
         raise HttpError(400, f"Bad request: Invalid query parameter: {_PARTITION.format('partition')}")

@@ -40,9 +40,9 @@ class Decision(Struct, frozen=True):
     gzip: bool
     secret: str
     """The request's token, unless it is in a varying header."""
-    token_place: int
-    id_place: int
-    parent_place: int
+    token_position: int
+    id_position: int
+    parent_position: int
 
 
 class AtOnce:
@@ -79,7 +79,7 @@ class AtOnce:
         form = decision.form
         if (name in self._of_views and not isinstance(form, KeyForm)) or self._rates.is_on or self._log.is_enabled() or is_recording():
             return b""
-        given = decision.secret if decision.token_place == NOWHERE else values[decision.token_place].decode()
+        given = decision.secret if decision.token_position == NOWHERE else values[decision.token_position].decode()
         secret = given or self._guard.default_token()
         try:
             if isinstance(form, KeyForm):
@@ -98,9 +98,9 @@ class AtOnce:
         start = encode_head(
             response.status, (*response.headers, *self._rules.headers), self._date.now(), LENGTH % len(response.body), KEEPS
         )
-        if decision.id_place != NOWHERE or decision.parent_place != NOWHERE:
-            request_id = "" if decision.id_place == NOWHERE else values[decision.id_place].decode()
-            if trace := accept(request_id, "" if decision.parent_place == NOWHERE else values[decision.parent_place].decode()):
+        if decision.id_position != NOWHERE or decision.parent_position != NOWHERE:
+            request_id = "" if decision.id_position == NOWHERE else values[decision.id_position].decode()
+            if trace := accept(request_id, "" if decision.parent_position == NOWHERE else values[decision.parent_position].decode()):
                 start = with_request_id(start, trace)
         return start + response.body
 

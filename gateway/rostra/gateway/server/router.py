@@ -121,16 +121,16 @@ class Router:
 
     def known_read(self, head: Head, permissions: TokenPermissions) -> Read | None:
         """Returns the read that an earlier request for this URL has prepared, or None."""
-        return self.prepared.get(_place(head, permissions))
+        return self.prepared.get(_cache_key(head, permissions))
 
     def key_read(self, head: Head, secret: str, permissions: TokenPermissions) -> Read | None:
         """Returns the prepared read of one key from its view. Raises ``PermissionDenied``."""
-        place = _place(head, permissions)
-        if place not in self._key_reads and head.route is not None and head.route.read_view is not None:
+        cache_key = _cache_key(head, permissions)
+        if cache_key not in self._key_reads and head.route is not None and head.route.read_view is not None:
             if len(self._key_reads) >= MAX_PREPARED:
                 self._key_reads.clear()
-            self._key_reads[place] = head.route.read_view(head.request(b"", "").acting(secret, permissions))
-        return self._key_reads.get(place)
+            self._key_reads[cache_key] = head.route.read_view(head.request(b"", "").acting(secret, permissions))
+        return self._key_reads.get(cache_key)
 
     def prepare(self, head: Head, request: Request) -> Read | KeyForm | None:
         """Returns the prepared read for an authorized request, or None if it needs its route's handler.
@@ -140,16 +140,16 @@ class Router:
         """
         if head.route is None or head.route.read is None:
             return None
-        place = _place(head, request.permissions)
-        varying = place[2]
-        read: Read | KeyForm | None = self.prepared.get(place)
+        cache_key = _cache_key(head, request.permissions)
+        varying = cache_key[2]
+        read: Read | KeyForm | None = self.prepared.get(cache_key)
         if read is None and (read := head.route.read(request)) is not None:
             if len(head.url) + sum(map(len, filter(None, varying))) > MAX_PREPARED_BYTES:
                 return read
             if max(len(self.prepared), len(self.forms)) >= MAX_PREPARED:
                 self.forget()
             if isinstance(read, Read):
-                self.prepared[place] = read
+                self.prepared[cache_key] = read
             if (form := read if isinstance(read, KeyForm) else form_of(read)) is not None:
                 self.forms[head.route.path, head.query, varying] = form
         return read
@@ -218,7 +218,7 @@ def _varying(headers: Mapping[str, str]) -> tuple[str | None, ...]:
     return () if READ_HEADERS.isdisjoint(headers) else tuple(map(headers.get, READ_HEADERS))
 
 
-def _place(head: Head, permissions: TokenPermissions) -> tuple[bytes, object, tuple[str | None, ...]]:
+def _cache_key(head: Head, permissions: TokenPermissions) -> tuple[bytes, object, tuple[str | None, ...]]:
     kind = head.route and head.route.read_shared_by
     return head.url, (kind and permissions.visible.get(kind)) or permissions, _varying(head.headers)
 

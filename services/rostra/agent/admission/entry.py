@@ -197,14 +197,14 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory,
         first_secrets = None
         if file is not None and (await reader.has_log() or not await JoiningNode(settings, invite, environment).finds_cluster()):
             first_secrets = _first_secrets(file)
-        place = await reader.place_for(settings.identity.node_name, invite, first_secrets=first_secrets)
-    if place.node_id:
-        data.keep_node_id(place.node_id)
+        assignment = await reader.assignment_for(settings.identity.node_name, invite, first_secrets=first_secrets)
+    if assignment.node_id:
+        data.keep_node_id(assignment.node_id)
     if file is None:
         await _join(settings, keys, invite, environment)
     else:
-        _begin_from_file(settings, keys, file, place.secrets, place.cluster_id)
-        log.info("took the secrets from the log in etcd", extra={"epoch": place.secrets.epoch})
+        _begin_from_file(settings, keys, file, assignment.secrets, assignment.cluster_id)
+        log.info("took the secrets from the log in etcd", extra={"epoch": assignment.secrets.epoch})
 
 
 def _first_secrets(file: ClusterFile) -> ClusterSecrets:

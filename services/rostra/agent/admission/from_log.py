@@ -53,7 +53,7 @@ class OutsideLog(Protocol):
     async def append(self, command: bytes, *, level: int, after_index: int) -> None: ...
 
 
-class Place(NamedTuple):
+class ServerAssignment(NamedTuple):
     """The secrets and IDs that a new server takes from the log."""
 
     secrets: ClusterSecrets
@@ -76,18 +76,18 @@ class LogReader:
         """Whether the log exists. It may be empty."""
         return bool(await self._patiently(lambda: self._log.cluster_id(ASK_S)))
 
-    async def place_for(self, name: str, invite: Invite, *, first_secrets: ClusterSecrets | None) -> Place:
+    async def assignment_for(self, name: str, invite: Invite, *, first_secrets: ClusterSecrets | None) -> ServerAssignment:
         """Returns the secrets and IDs for a new server, once no other server with this name holds a lease in etcd.
 
         An empty log is initialized with ``first_secrets``. If that is None, the log must already exist.
         """
 
-        async def find() -> Place:
+        async def find() -> ServerAssignment:
             while True:
                 store = (await self._read(first_secrets)).state.store
                 secrets, node_id = secrets_for(store, Known((invite.fingerprint,), invite.secret)), node_id_of_name(store, name)
                 if not self._has_lease(name):
-                    return Place(secrets, node_id, await self._log.cluster_id(ASK_S))
+                    return ServerAssignment(secrets, node_id, await self._log.cluster_id(ASK_S))
                 log.warning("a server with this name has a lease in etcd: waiting for its end", extra={"node": name})
                 while self._has_lease(name):  # noqa: ASYNC110
                     await asyncio.sleep(TRY_AGAIN_S)

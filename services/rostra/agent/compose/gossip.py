@@ -25,7 +25,7 @@ from rostra.common.text.durations import format_duration
 from rostra.config import Settings
 from rostra.config.network import host_for_agents
 from rostra.config.settings import GossipTiming
-from rostra.gossip.belonging import Place
+from rostra.gossip.belonging import MemberProfile
 from rostra.gossip.joining import FIRST_RETRY_S, RetryJoin
 from rostra.gossip.pool import PoolConfig
 from rostra.gossip.role import GossipRole
@@ -143,7 +143,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max, voters),
         storage=_storage("lan", settings, data),
         rejoins_after_leave=join.rejoin_after_leave,
-        place=Place(identity.datacenter, identity.server, is_enough=voters == 1, is_pinned=_pins_cluster(settings, identity)),
+        profile=MemberProfile(identity.datacenter, identity.server, is_enough=voters == 1, is_pinned=_pins_cluster(settings, identity)),
     )
 
 
@@ -165,7 +165,7 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
         start_join=join.start_join_wan,
         retry_join=_retry(join.retry_join_wan, join.retry_interval_wan_s, join.retry_max_wan),
         storage=_storage("wan", settings, data),
-        place=Place(identity.datacenter, is_server=True, is_wan=True),
+        profile=MemberProfile(identity.datacenter, is_server=True, is_wan=True),
     )
 
 

@@ -130,7 +130,7 @@ def _build_sources(process: ProcessContext, views: Views, reader: Reader) -> Ite
         from rostra.local.checks.dialing import Dialer
         from rostra.local.checks.docker_engine import DockerEngine
         from rostra.local.sources.container_clashes import Clashes
-        from rostra.local.sources.container_places import Rules
+        from rostra.local.sources.container_endpoints import Rules
         from rostra.local.sources.containers import Containers
 
         rules = Rules(identity.name, identity.address, containers.all, containers.network, containers.meta_variables)

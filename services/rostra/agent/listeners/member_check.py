@@ -203,7 +203,7 @@ class MemberCheck:
         response = await self._ask([holder.claim for holder in holders if holder.claim is not None])
         if response is None:
             return [holder for holder in holders if holder.index is None]
-        refused = [holders[place] for place in response.refused]
+        refused = [holders[position] for position in response.refused]
         for holder in holders:
             holder.index = response.index
         for holder in refused:
@@ -218,7 +218,7 @@ class MemberCheck:
             )
         except Unsupported:  # a catalog of version 0.3; no node can be removed while one is running
             return CheckMembersResponse(
-                refused=[place for place, claim in enumerate(claims) if claim.as_link or not (claim.node or claim.is_unnamed)]
+                refused=[position for position, claim in enumerate(claims) if claim.as_link or not (claim.node or claim.is_unnamed)]
             )
         except RostraError:
             return None

@@ -19,7 +19,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.admission.edges import check_terms, require_data, require_kind, require_place
+from rostra.catalog.admission.edges import check_terms, require_data, require_kind, require_name_for_replica
 from rostra.catalog.admission.invitations import description, invitation_of_files, replacement
 from rostra.catalog.admission.leases import may_store_record
 from rostra.catalog.audit.lines import Change
@@ -236,7 +236,7 @@ class Admissions:
                 recording.outcome = CommandOutcome(old.modify_index)
                 return terms
             if is_edge:
-                require_place(self._store, node)
+                require_name_for_replica(self._store, node)
                 require_data(self.servers())
                 if self.may_await_restore():
                     raise Unavailable("this server is checking its backups for a lost cluster")

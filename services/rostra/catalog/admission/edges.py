@@ -48,7 +48,7 @@ def require_kind(terms: Invitation, *, is_edge: bool) -> None:
         raise PermissionDenied("this invitation is for servers: rostra invite -edge creates one for replicas")
 
 
-def require_place(store: Store, name: str) -> None:
+def require_name_for_replica(store: Store, name: str) -> None:
     """Raises unless a replica may be admitted under this name. The name must be unused, because its token can write that node."""
     if store.access.cluster_secrets is None:
         raise Unavailable("the leader has not stored the secrets yet; replicas need version 0.6 on all servers")

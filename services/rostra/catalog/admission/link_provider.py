@@ -67,7 +67,7 @@ class LinkProvider:
             raise BadRequest("Policies: a link needs at least one policy, which determines what the other cluster sees", field="Policies")
         offered = await checked_links(self._access, [Link(name=each) for each in policies], LINK_SCOPE)
         warnings = await visibility_warnings(self._policies(offered), self._parts.identity.datacenter)
-        self._require_place(name, {each.name for each in await self.list()})
+        self._require_room_for(name, {each.name for each in await self.list()})
         command = self._admissions.new_invitation(Invitation(max_uses=1, policies=offered, link=name), ttl_ns)
         assert isinstance(command.record, Token)
         offer = LinkOffer(self._admissions.text_of(command.record), command.record.expiration_time_ns, warnings)
@@ -140,7 +140,7 @@ class LinkProvider:
         if terms.uses:
             raise PermissionDenied("the invitation was already used: create a new one with rostra link invite")
         policies = await checked_links(self._access, [Link(each.id) for each in self._policies(terms.policies)], LINK_SCOPE)
-        self._require_place(terms.link, {link_name(token) for token in await link_tokens(self._access) if token.is_link})
+        self._require_room_for(terms.link, {link_name(token) for token in await link_tokens(self._access) if token.is_link})
         return policies
 
     def _admitted_at(self, member: str, wanted: Membership) -> int:
@@ -169,7 +169,7 @@ class LinkProvider:
             if self._access.member(member) == old:
                 raise
 
-    def _require_place(self, name: str, taken: Set[str]) -> None:
+    def _require_room_for(self, name: str, taken: Set[str]) -> None:
         """Raises unless this cluster can have a link with this name, in addition to the ``taken`` ones."""
         if self._parts.access.is_open:
             raise Conflict("the provider cannot enforce a link's policies: set acl.default_policy to deny, and disable report mode")

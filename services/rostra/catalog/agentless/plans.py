@@ -106,12 +106,12 @@ def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_
         if after.keys() - before.keys() and sum(each.type != MAINTENANCE for each in after.values()) > MAX_CHECKS:
             raise Busy(f"Checks: an instance has at most {MAX_CHECKS} checks at a gateway replica", retry_after_s=LIMIT_RETRY_S)
 
-    placed = [
+    bound_checks = [
         replace(each, node=node, service_id=service.id, service_name=service.name, service_tags=service.tags) for each in after.values()
     ]
     # A failing check is removed and added again, which restarts its removal timer at every leader and runner.
     kept = {key: check for key, check in before.items() if key in after and not _is_failing(check)}
-    changed = tuple(check for check in placed if not _is_stored(check, kept.get(fold(check.check_id))))
+    changed = tuple(check for check in bound_checks if not _is_stored(check, kept.get(fold(check.check_id))))
     removals = [Deregistration(node, check_id=check.check_id) for key, check in before.items() if key not in kept]
     removals += (Deregistration(node, service_id) for service_id in predecessors)
     if is_move:  # also invalidates the sessions that depend on the old instance
@@ -124,7 +124,7 @@ def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_
     return Plan(
         CommandGroup((*removals, registration)),
         instances=int(old is None and not predecessors),
-        active_checks=sum(map(is_active, placed)) - sum(map(is_active, replaced)),
+        active_checks=sum(map(is_active, bound_checks)) - sum(map(is_active, replaced)),
         predecessors=predecessors,
     )
 

@@ -173,16 +173,16 @@ class StreamTokens:
         if not self._due:
             return None
         message, time_slice, size = pb.TokenStates(index=self._watches.index()), TimeSlice(), 0
-        places: dict[bytes, int] = {}
+        grant_numbers: dict[bytes, int] = {}
         for watched in tuple(itertools.islice(self._due, MAX_BATCH)):
             del self._due[watched]
             state = message.states.add(number=watched.number)
             if (grants := self._watches.describe(watched, state)) is not None:
-                if grants not in places:
+                if grants not in grant_numbers:
                     message.grants.append(grants)
-                    places[grants] = len(message.grants)
+                    grant_numbers[grants] = len(message.grants)
                     size += len(grants)
-                state.grants = places[grants]
+                state.grants = grant_numbers[grants]
             if size >= MAX_RESPONSE_BYTES or time_slice.is_over():
                 break
         return SendTokens(message, size)

@@ -15,7 +15,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO, Final
 
-from rostra.common.backup.places import Bucket, Directory, Stored
+from rostra.common.backup.destinations import Bucket, Directory, Stored
 from rostra.common.backup.schedule import bucket_and_prefix
 from rostra.common.files.durable import changing_directory, make_directory
 from rostra.common.system import sync_file

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from rostra.catalog.backup.retention import newest_first
+from rostra.common.backup.destinations import Stored
 from rostra.common.backup.newest import SHORT_ID
-from rostra.common.backup.places import Stored
 from rostra.common.backup.schedule import prefix_and_time
 from rostra.common.model.cluster_ids import is_renamed
 

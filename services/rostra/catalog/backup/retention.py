@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from rostra.common.backup.places import Stored
+from rostra.common.backup.destinations import Stored
 
 DAY_S: Final = 86400
 

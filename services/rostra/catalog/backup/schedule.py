@@ -31,7 +31,7 @@ from rostra.catalog.backup.restore_upload import CHUNK_BYTES, MAX_FILE_BYTES
 from rostra.catalog.backup.retention import for_room, newest_first, regular, surplus
 from rostra.catalog.backup.sealing import sealing
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.common.backup.places import Stored
+from rostra.common.backup.destinations import Stored
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import OUTDATED, SEALED_ENDING, BackupReport, file_name, prefix_and_time
 from rostra.common.backup.seal import Opener, Sealer
@@ -120,7 +120,7 @@ class BackupSchedule:
         """Whether the last listing of the destination succeeded."""
         self._first_s: float = math.inf
         """The time of the first backup that was saved before any listing had succeeded."""
-        self._knows_place = False
+        self._is_destination_checked = False
         """Whether the destination has been checked for a lost cluster. From then on, only the note file indicates one."""
         self._look_at = 0.0
         self._has_lost_cluster = False
@@ -173,7 +173,7 @@ class BackupSchedule:
             if self._prefix != (prefix := self._own_prefix()):
                 self._prefix, self._regular_s, self._saved = prefix, None, None
                 self._store, self._doubts_files = self._parts.driver.state.store, False
-                self._newest, self._first_s, self._knows_place = None, math.inf, False
+                self._newest, self._first_s, self._is_destination_checked = None, math.inf, False
                 self._replaced_s = None
                 self._show(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
             stored: list[Stored] = []
@@ -184,7 +184,7 @@ class BackupSchedule:
             self._undecided_until = -math.inf
             self._note_change()
             if self._needs_backup():
-                if not self._knows_place:
+                if not self._is_destination_checked:
                     self._first_s = min(self._first_s, int(self._clock()))
                 await self._save(stored if self._saved is None else files)
         except Exception as error:  # includes botocore's errors
@@ -220,7 +220,7 @@ class BackupSchedule:
         if self._newest is not None and self._newest != self._moved and self._newest not in (own := self._own(stored)):
             self._replace_unless_moved(self._newest, own, "the file is missing, or has another size")
             if not stored:  # the destination has changed, such as by a late mount
-                self._first_s, self._knows_place = math.inf, False
+                self._first_s, self._is_destination_checked = math.inf, False
         await self._judge_past(listed, stored)
         return stored
 
@@ -258,7 +258,7 @@ class BackupSchedule:
         past = Past((*state.ancestors, *(in_secrets if state.changes.restore else ())), in_secrets)
         lost = lost_backup(listed, self._parts.identity.datacenter, driver.cluster_id, past, self._clock() + AHEAD_S)
         has_note = any(each.name == note for each in listed)
-        is_new_here = not self._knows_place and not any(each.time_s < self._first_s for each in stored)
+        is_new_here = not self._is_destination_checked and not any(each.time_s < self._first_s for each in stored)
         self._has_lost_cluster = lost is not None and (has_note or is_new_here)
         if lost is not None and self._has_lost_cluster:
             troubles.report(LOST_CLUSTER, f"Its last backup is {lost.name}. The note is {note}. Both are in {self._to}.")
@@ -275,7 +275,7 @@ class BackupSchedule:
             if has_note and lost is None:
                 with suppress(Exception):  # a restored cluster ignores a leftover note
                     await on_disk(self._destination.delete, note)
-        self._knows_place = True
+        self._is_destination_checked = True
 
     def _content(self) -> _Content:
         return _Content(recovery_mark(self._parts), sealing(self._parts, may_seal=True).recipient.lower())

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.store.store import Store, fold
 from rostra.common.agent_api.rules import maintenance_check
-from rostra.common.backup.records import PlacedService, Record
+from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model.catalog import SERF_HEALTH, Check, Node
 from rostra.common.model.sessions import Session, has_ttl
 from rostra.common.model.virtual_nodes import CONFIRM_ALL, UNCONFIRMED, is_unconfirmed, is_virtual
@@ -36,7 +36,7 @@ class VirtualRecords:
         match record:
             case Node() if is_virtual(record):
                 self._nodes.add(record.name)
-            case PlacedService() if fold(record.node) in self._nodes:
+            case ServiceOnNode() if fold(record.node) in self._nodes:
                 service, self.has_instances = record.service, True
                 mark = replace(
                     maintenance_check(service.id, UNCONFIRMED), node=record.node, service_name=service.name, service_tags=service.tags

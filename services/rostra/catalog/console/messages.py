@@ -16,7 +16,7 @@ from rostra.catalog.core.assignments import Assignment, Assignments
 from rostra.catalog.store.standing import State, state_of
 from rostra.common.model.catalog import Check
 from rostra.common.model.check_kinds import CHECK_KINDS, CheckDefinition
-from rostra.common.model.plain import place_of
+from rostra.common.model.plain import endpoint_of
 from rostra.common.text.durations import format_go_duration
 from rostra.errors import BadRequest
 from rostra.v1 import common_pb2, console_pb2
@@ -91,7 +91,7 @@ def instance_to_proto(row: InstanceRow, assignments: Assignments) -> console_pb2
         service=service.name,
         node=node.name,
         address=row.address,
-        port=place_of(row.instance)[1],
+        port=endpoint_of(row.instance)[1],
         state=state_to_proto(row.state),
         since_ms=row.since_ms,
         tags=service.tags,

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from rostra.catalog.store.standing import CHECK_PASSING, CRITICAL, MAINTENANCE, PASSING, WARNING, Standing, State, standing_of, worse
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
-from rostra.common.model.plain import place_of
+from rostra.common.model.plain import endpoint_of
 
 MILLISECOND_NS: Final = 1_000_000
 SEPARATOR: Final = "\x1f"
@@ -96,7 +96,7 @@ class InstanceRow(Struct, frozen=True, gc=False):
     @property
     def address(self) -> str:
         """The address at which clients reach the instance."""
-        return place_of(self.instance)[0]
+        return endpoint_of(self.instance)[0]
 
     @property
     def text(self) -> str:

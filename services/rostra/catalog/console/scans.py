@@ -21,7 +21,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.addresses import host_port
 from rostra.common.model.catalog import ServiceInstance
-from rostra.common.model.plain import place_of
+from rostra.common.model.plain import endpoint_of
 
 MAX_KEYS: Final = 100_000
 """Maximum number of keys that a substring search covers. Beyond these, it finds only keys that start with the text."""
@@ -63,12 +63,12 @@ async def _search_instances(finder: Finder, store: Store, caller: Caller) -> Non
         service, node = store.services.get(key), store.nodes.get(key[0])
         if service is None or node is None:
             continue
-        address, port = place_of(ServiceInstance(node, service, ()))
-        place = host_port(address, port) if port else address
+        address, port = endpoint_of(ServiceInstance(node, service, ()))
+        endpoint = host_port(address, port) if port else address
         entry = finder.entry_in(service.meta) if service.meta else ""
-        if (entry or query in key[1] or query in place.lower()) and sees_service(caller, node.name, service.name):
-            hit = Hit(HitKind.INSTANCE, service.name, service.id, node.name, place)
-            finder.add(hit, (key[1], address.lower(), place.lower()), entry)
+        if (entry or query in key[1] or query in endpoint.lower()) and sees_service(caller, node.name, service.name):
+            hit = Hit(HitKind.INSTANCE, service.name, service.id, node.name, endpoint)
+            finder.add(hit, (key[1], address.lower(), endpoint.lower()), entry)
 
 
 async def _search_queries(finder: Finder, store: Store, caller: Caller) -> None:

@@ -21,14 +21,14 @@ from rostra.errors import BadRequest
 DEFAULT_ROWS: Final = 200
 MAX_ROWS: Final = 1000
 
-Place: TypeAlias = tuple[int, int, str]
+SortKey: TypeAlias = tuple[int, int, str]
 """A row's position in a sort order. The last element is the row's key, so no two rows have the same sort key."""
 R = TypeVar("R", bound=Row)
 
-_PLACE: Final = re.compile(r"([0-3])\.([0-9]{1,19})\.(.*)", re.DOTALL)
+_CURSOR: Final = re.compile(r"([0-3])\.([0-9]{1,19})\.(.*)", re.DOTALL)
 _FIRST: Final = {CRITICAL: 0, WARNING: 1, MAINTENANCE: 2, PASSING: 3}
 """Maintenance sorts after the failures, because an operator already knows about it."""
-_ORDERS: Final[Mapping[str, Callable[[Row], Place]]] = {
+_ORDERS: Final[Mapping[str, Callable[[Row], SortKey]]] = {
     "worst": lambda row: (_FIRST[row.state], -row.since_ms, row.key),
     "name": lambda row: (0, 0, row.key),
     "latest": lambda row: (0, -row.since_ms, row.key),
@@ -49,7 +49,7 @@ class Window(Struct, frozen=True):
 class Selected(Struct, Generic[R], frozen=True):
     """One page of a list, with counts for the whole list. ``more`` says whether other rows follow."""
 
-    places: list[tuple[Place, R]]
+    keyed_rows: list[tuple[SortKey, R]]
     more: bool
     total: int
     matching: int
@@ -57,16 +57,16 @@ class Selected(Struct, Generic[R], frozen=True):
 
     @property
     def rows(self) -> list[R]:
-        return [row for _, row in self.places]
+        return [row for _, row in self.keyed_rows]
 
     @property
     def next(self) -> str:
         """The cursor for the next page, or empty if this is the last one."""
-        return _place_text(self.places[-1][0]) if self.more else ""
+        return _format_cursor(self.keyed_rows[-1][0]) if self.more else ""
 
     def first(self, count: int) -> Selected[R]:
         """Returns this page, cut to its first ``count`` rows."""
-        return self if count >= len(self.places) else replace(self, places=self.places[:count], more=True)
+        return self if count >= len(self.keyed_rows) else replace(self, keyed_rows=self.keyed_rows[:count], more=True)
 
 
 class Selection(Generic[R]):
@@ -76,12 +76,12 @@ class Selection(Generic[R]):
         if window.sort and window.sort not in _ORDERS:
             raise BadRequest(f'unknown order "{window.sort}": use {", ".join(_ORDERS)}', field="sort")
         self._limit = row_limit(window.limit)
-        self._place = _ORDERS[window.sort or "worst"]
-        self._after = _place_from(window.after) if window.after else None
+        self._sort_key = _ORDERS[window.sort or "worst"]
+        self._after = _parse_cursor(window.after) if window.after else None
         self._query, self._state = window.query.lower(), window.state
         self._conditions = Conditions.of([window.tag] if window.tag else ())
-        self._found: list[tuple[Place, R]] = []
-        self._last: Place | None = None
+        self._found: list[tuple[SortKey, R]] = []
+        self._last: SortKey | None = None
         """The cutoff: a row that sorts after this key cannot be on the page."""
         self._matching = 0
         self._counts: Counter[State] = Counter()
@@ -96,9 +96,9 @@ class Selection(Generic[R]):
         ):
             return
         self._matching += 1
-        place = self._place(row)
-        if (self._after is None or place > self._after) and (self._last is None or place < self._last):
-            self._found.append((place, row))
+        sort_key = self._sort_key(row)
+        if (self._after is None or sort_key > self._after) and (self._last is None or sort_key < self._last):
+            self._found.append((sort_key, row))
             if len(self._found) >= 4 * self._limit:
                 self._keep(self._limit + 1)
 
@@ -122,12 +122,12 @@ def row_limit(asked: int) -> int:
     return asked or DEFAULT_ROWS
 
 
-def _place_text(place: Place) -> str:
-    return f"{place[0]}.{-place[1]}.{place[2]}"
+def _format_cursor(sort_key: SortKey) -> str:
+    return f"{sort_key[0]}.{-sort_key[1]}.{sort_key[2]}"
 
 
-def _place_from(text: str) -> Place:
-    found = _PLACE.fullmatch(text)
+def _parse_cursor(text: str) -> SortKey:
+    found = _CURSOR.fullmatch(text)
     if found is None:
         raise BadRequest("this is not where a part of the list ended", field="after")
     return int(found[1]), -int(found[2]), found[3]

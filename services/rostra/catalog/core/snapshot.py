@@ -190,7 +190,7 @@ class Loader:
         self._store = self._state.store
         self._reader = FrameReader()
         self._frames = 0
-        self._place = 0
+        self._position = 0
         self._floor = 0
         self._forgotten_topics = Forgotten()
         self._notes: list[tuple[Topic, int]] = []
@@ -235,10 +235,10 @@ class Loader:
     def _load(self, data: bytes) -> None:
         frame = decode_frame(data)
         kind = frame.WhichOneof("content") or ""
-        place = self._place if _ORDER[self._place] == kind else _place(kind, self._place)
-        if place < 0 or self._complete or (place == 0) is not (self._frames == 0):
+        position = self._position if _ORDER[self._position] == kind else _next_position(kind, self._position)
+        if position < 0 or self._complete or (position == 0) is not (self._frames == 0):
             raise Conflict(f"the catalog's snapshot has a frame out of place: {kind or 'of an unknown kind'}")
-        self._place = place
+        self._position = position
         self._take(kind, frame)
         self._frames += 1
 
@@ -301,14 +301,14 @@ class Loader:
         self._store = staging.store
 
 
-def _place(kind: str, after: int) -> int:
+def _next_position(kind: str, after: int) -> int:
     """Returns the first position of this kind of frame in ``_ORDER`` at or after ``after``, or -1 if there is none."""
-    return next((place for place in range(after, len(_ORDER)) if _ORDER[place] == kind and not _skips(kind, after, place)), -1)
+    return next((position for position in range(after, len(_ORDER)) if _ORDER[position] == kind and not _skips(kind, after, position)), -1)
 
 
-def _skips(kind: str, after: int, place: int) -> bool:
+def _skips(kind: str, after: int, position: int) -> bool:
     """Whether moving to this position would enter the restore section although no ``staged`` frame has been read."""
-    return kind in _OF_RESTORE and after < _STAGED < place
+    return kind in _OF_RESTORE and after < _STAGED < position
 
 
 def outcome_to_proto(outcome: CommandOutcome) -> command_pb2.CommandResult:

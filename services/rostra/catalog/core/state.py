@@ -51,7 +51,7 @@ from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguratio
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.first_index import MAX_INDEX
-from rostra.common.model.history import Place, Relation, Timeline
+from rostra.common.model.history import LogPosition, Relation, Timeline
 from rostra.common.model.key_history import HistoryChange, Stamp
 from rostra.common.model.keys import KeyOperation, Transaction, TransactionResult
 from rostra.common.model.links import RemoveLink, SetLink
@@ -111,9 +111,9 @@ class CatalogState:
         return self.applied_index - self.skipped_indexes
 
     @property
-    def place(self) -> Place:
+    def position(self) -> LogPosition:
         """The log position of the last entry: its index, and a stamp (its time plus its term) that distinguishes different logs."""
-        return Place(self.applied_index, self.time_ns + self.applied_term)
+        return LogPosition(self.applied_index, self.time_ns + self.applied_term)
 
     @property
     def date_ns(self) -> int:
@@ -139,16 +139,16 @@ class CatalogState:
 
     def stamp_of(self, index: int) -> int:
         """Returns the stamp of an entry, or 0 if it is not remembered."""
-        known = self._timeline.nearest(index, self.place)
+        known = self._timeline.nearest(index, self.position)
         return known.stamp if known.index == index else 0
 
     def latest_date_ns(self, index: int) -> int:
         """Returns the date of an applied entry, or a later date if the entry is not remembered."""
-        return self._timeline.nearest(index, self.place).stamp + self.date_lead_ns
+        return self._timeline.nearest(index, self.position).stamp + self.date_lead_ns
 
-    def relation(self, place: Place) -> Relation:
+    def relation(self, position: LogPosition) -> Relation:
         """Returns how a log position relates to the log from which this state was built: contained in it, ahead of it, and so on."""
-        return self._timeline.relation(place, self.place)
+        return self._timeline.relation(position, self.position)
 
     def apply(
         self, index: int, term: int, time_ns: int, command: Command, request_id: bytes = b"", author: Author = UNKNOWN

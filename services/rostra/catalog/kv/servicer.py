@@ -32,7 +32,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import TimeSlice, begin_request
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import Place, Relation
+from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.key_history import DEFAULT_KEEP, HistoryChange
 from rostra.common.model.key_responses import FoundKey, KeyPrefix
 from rostra.common.model.key_rules import MAX_OPERATIONS
@@ -307,7 +307,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
 
         If the position's stamp cannot be compared, only an index above the topic's reveals a rollback.
         """
-        relation = self._state.relation(Place(position.index, position.stamp))
+        relation = self._state.relation(LogPosition(position.index, position.stamp))
         return relation is Relation.SAME or (relation is not Relation.OTHER and position.index <= topic_index)
 
     async def _watcher(self, request: keys_pb2.WatchKeysRequest) -> tuple[Caller, str]:

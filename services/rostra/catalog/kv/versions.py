@@ -18,7 +18,7 @@ from rostra.catalog.core.key_commands import shown
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.selection.small import MAX_RESPONSE_BYTES
 from rostra.catalog.store.sorted_records import end_of_prefix
-from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, Stamp, key_at, number_at, place_of
+from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, Stamp, key_at, number_at, sort_key_of
 from rostra.common.model.keys import KeyValue
 from rostra.errors import BadRequest, Conflict
 from rostra.v1 import keys_pb2
@@ -82,7 +82,7 @@ def fill_page(
             version = response.versions.add(key=key, value=value, deleted=record is None, restored=is_restored, **asdict(made))
             if record is not None:
                 version.size, version.flags = len(record.value), record.flags
-            response.next = place_of(key, number).hex()
+            response.next = sort_key_of(key, number).hex()
     response.next = ""
 
 

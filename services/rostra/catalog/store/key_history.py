@@ -33,7 +33,7 @@ from rostra.common.model.key_history import (
     escaped,
     key_at,
     number_at,
-    place_of,
+    sort_key_of,
 )
 from rostra.common.model.keys import KeyValue
 from rostra.errors import Conflict
@@ -99,8 +99,8 @@ class KeyHistory:
 
     def between(self, first: bytes, end: bytes | None) -> Iterator[PastChange]:
         """Returns the changes of a range of keys as of this call, in order."""
-        places = escaped(first), end and escaped(end)
-        parts, dropped = self._changes.copy(*places).parts(*places), self._dropped
+        bounds = escaped(first), end and escaped(end)
+        parts, dropped = self._changes.copy(*bounds).parts(*bounds), self._dropped
         found: list[Iterable[PastChange]] = [(change for part in parts for change in part if change.key[-NUMBER_BYTES:] > dropped)]
         for gone, number, made in self._removals:
             found.append(map(_removal, chain.from_iterable(gone.copy(first, end).parts(first, end)), repeat(number), repeat(made)))
@@ -109,7 +109,7 @@ class KeyHistory:
     def capture(self) -> Iterator[tuple[bytes, PastChange]]:
         return ((change.key, change) for change in self.between(b"", None))
 
-    def get(self, place: bytes) -> Any:
+    def get(self, storage_key: bytes) -> Any:
         """Returns None, because a restore neither compares a change with the current one nor raises its modify index."""
         return None
 
@@ -149,8 +149,8 @@ class KeyHistory:
             removed = (records.get(key) for _, records in changes.removed)
             before, now = next((each for each in removed if each and each.modify_index < made.index), before), keys.get(key)
             if (before and (before.value, before.flags)) != (now and (now.value, now.flags)):
-                place = place_of(key, prefix.base + made.index)
-                self.put(PastChange(place, before, made, made.index))
+                storage_key = sort_key_of(key, prefix.base + made.index)
+                self.put(PastChange(storage_key, before, made, made.index))
                 if now is not None:
                     self._trim(key, prefix.keep)
         if changes.removed:
@@ -229,7 +229,7 @@ class KeyHistory:
                 self._changes.set(change.key, change)
                 gone.set(record.key, None)
         self._removals = [removal for removal in self._removals if removal[0]]
-        start = place_of(key, 0)
+        start = sort_key_of(key, 0)
         changes = self._kept(chain.from_iterable(self._changes.parts(start, escaped(key + b"\0"))))
         if len(changes) > keep or (len(changes) == keep and changes[0].before is not None):
             first = changes[-keep]
@@ -266,7 +266,7 @@ class KeyHistory:
 
 
 def _removal(record: KeyValue, number: int, made: Stamp) -> PastChange:
-    return PastChange(place_of(record.key, number), record, made, made.index)
+    return PastChange(sort_key_of(record.key, number), record, made, made.index)
 
 
 def _size(change: PastChange) -> int:

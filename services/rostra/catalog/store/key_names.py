@@ -32,5 +32,5 @@ def cut_names(
 
 def cut_key(key: bytes, prefix: bytes, separator: bytes) -> bytes | None:
     """Returns the key up to and including the first separator after the prefix, or None if there is no separator."""
-    place = key.find(separator, len(prefix))
-    return None if place < 0 else key[: place + len(separator)]
+    position = key.find(separator, len(prefix))
+    return None if position < 0 else key[: position + len(separator)]

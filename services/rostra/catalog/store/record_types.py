@@ -17,7 +17,7 @@ from rostra.catalog.store.key_history import KeyHistory
 from rostra.catalog.store.key_store import KeyStore
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Changing, Table
-from rostra.common.backup.records import PlacedService, Record
+from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model.access import AuthMethod, BindingRule, Bootstrap, Policy, Role, Token
 from rostra.common.model.catalog import Check, Node, Service
 from rostra.common.model.key_history import HistoryPrefix, PastChange
@@ -68,7 +68,7 @@ RECORDS: Final[Sequence[RecordType[Any, Any]]] = (
         table=lambda store: store.services,
         put=Store.set_service,
         from_record=lambda placed: ((fold(placed.node), fold(placed.service.id)), placed.service),
-        to_record=lambda key, service, nodes: PlacedService(nodes[key[0]].name, service),
+        to_record=lambda key, service, nodes: ServiceOnNode(nodes[key[0]].name, service),
         depends_on=lambda key, service: ("node", key[0]),
     ),
     RecordType(

@@ -35,7 +35,7 @@ class Indexed(Protocol):
 
 R = TypeVar("R", bound=Indexed)
 
-_FIELDS: Final = tuple(f"record_{place}" for place in range(MAX_CHUNK))
+_FIELDS: Final = tuple(f"record_{position}" for position in range(MAX_CHUNK))
 _Packed: Final = defstruct("_Packed", [(name, Any, None) for name in _FIELDS], frozen=True, gc=False)
 """A tuple that the garbage collector does not see. It would visit every record of each new tuple: 40 ms after many writes to a million
 keys."""
@@ -91,15 +91,15 @@ class SortedRecords(Generic[R]):
         """Returns the record under that key, or None."""
         if not self._chunks:
             return None
-        chunk = self._chunks[self._place(key)]
+        chunk = self._chunks[self._chunk_position(key)]
         at = chunk.before(key)
         record: R | None = getattr(chunk.packed, _FIELDS[at]) if at < chunk.count else None
         return record if record is not None and record.key == key else None
 
     def first(self, first: bytes, last: bytes | None = None) -> R | None:
         """Returns the first record of a range, or None."""
-        for place in range(self._place(first), len(self._chunks)):
-            records = self._records(place)
+        for position in range(self._chunk_position(first), len(self._chunks)):
+            records = self._records(position)
             at = bisect_left(records, first, key=_key)
             if at < len(records):
                 return records[at] if last is None or records[at].key < last else None
@@ -107,10 +107,10 @@ class SortedRecords(Generic[R]):
 
     def parts(self, first: bytes = b"", last: bytes | None = None) -> Iterator[tuple[R, ...]]:
         """Yields the records of a range, in parts of at most ``MAX_CHUNK``. The table must not change meanwhile: use a copy if it may."""
-        for place in range(self._place(first), len(self._chunks)):
-            if last is not None and self._chunks[place].first >= last:
+        for position in range(self._chunk_position(first), len(self._chunks)):
+            if last is not None and self._chunks[position].first >= last:
                 return
-            if part := self._part(place, first, last):
+            if part := self._part(position, first, last):
                 yield part
 
     def newest(self, first: bytes = b"", last: bytes | None = None) -> int:
@@ -123,9 +123,9 @@ class SortedRecords(Generic[R]):
 
     def changed_after(self, index: int) -> Iterator[R]:
         """Yields the records whose modify index is higher than ``index``."""
-        for place, chunk in enumerate(self._chunks):
+        for position, chunk in enumerate(self._chunks):
             if chunk.newest > index:
-                yield from (record for record in self._records(place) if record.modify_index > index)
+                yield from (record for record in self._records(position) if record.modify_index > index)
 
     def copy(self, first: bytes = b"", last: bytes | None = None) -> SortedRecords[R]:
         """Returns a snapshot of a range. It may include a few more records at both ends."""
@@ -141,16 +141,16 @@ class SortedRecords(Generic[R]):
             if record is not None:
                 self._set_chunks([_chunk((record,))])
             return
-        place = self._place(key)
-        records = self._records(place)
+        position = self._chunk_position(key)
+        records = self._records(position)
         at = bisect_left(records, key, key=_key)
         old = records[at] if at < len(records) and records[at].key == key else None
         if record is not None:
             self._length += old is None
-            self._put(place, (*records[:at], record, *records[at + (old is not None) :]), old, record)
+            self._put(position, (*records[:at], record, *records[at + (old is not None) :]), old, record)
         elif old is not None:
             self._length -= 1
-            self._put(place, records[:at] + records[at + 1 :], old, None)
+            self._put(position, records[:at] + records[at + 1 :], old, None)
 
     def extend(self, records: Sequence[R]) -> None:
         """Stores several records. Takes a quarter of the time of ``set`` if they are in order and come after all others."""
@@ -171,10 +171,10 @@ class SortedRecords(Generic[R]):
             return removed
         low, high = self._span(first, last)
         kept, gone = [], self._chunks[low + 1 : high]
-        for place in sorted({low, high}):
-            records, part = self._records(place), self._part(place, first, last)
+        for position in sorted({low, high}):
+            records, part = self._records(position), self._part(position, first, last)
             if part:
-                gone.insert(0 if place == low else len(gone), _chunk(part))
+                gone.insert(0 if position == low else len(gone), _chunk(part))
             if len(part) < len(records):
                 start = bisect_left(records, first, key=_key)
                 kept.append(_chunk(records[:start] + records[start + len(part) :]))
@@ -188,9 +188,9 @@ class SortedRecords(Generic[R]):
 
         Returns the key at which to continue, or None at the end of the table.
         """
-        low = self._place(first)
+        low = self._chunk_position(first)
         before, after = self._chunks[:low], self._chunks[low + chunks :]
-        chosen = (choose(self._records(place)) for place in range(low, len(self._chunks) - len(after)))
+        chosen = (choose(self._records(position)) for position in range(low, len(self._chunks) - len(after)))
         self._set_chunks([*before, *(_chunk(tuple(kept)) for kept in chosen if kept), *after])
         return after[0].first if after else None
 
@@ -199,11 +199,11 @@ class SortedRecords(Generic[R]):
         if not self._chunks:
             self._set_chunks(removed._chunks.copy())
         elif removed._chunks:
-            place = self._place(removed._chunks[0].first)
-            records = self._records(place)
+            position = self._chunk_position(removed._chunks[0].first)
+            records = self._records(position)
             at = bisect_left(records, removed._chunks[0].first, key=_key)
             before, after = ([_chunk(part)] if part else [] for part in (records[:at], records[at:]))
-            self._chunks[place : place + 1] = [*before, *removed._chunks, *after]
+            self._chunks[position : position + 1] = [*before, *removed._chunks, *after]
             self._length += len(removed)
 
     def drain(self) -> Iterator[tuple[R, ...]]:
@@ -219,42 +219,42 @@ class SortedRecords(Generic[R]):
     def _set_chunks(self, chunks: list[_Chunk]) -> None:
         self._chunks, self._length = chunks, sum(map(_count, chunks))
 
-    def _records(self, place: int) -> tuple[R, ...]:
-        chunk = self._chunks[place]
+    def _records(self, position: int) -> tuple[R, ...]:
+        chunk = self._chunks[position]
         return cast("tuple[R, ...]", astuple(chunk.packed)[: chunk.count])
 
-    def _part(self, place: int, first: bytes, last: bytes | None) -> tuple[R, ...]:
+    def _part(self, position: int, first: bytes, last: bytes | None) -> tuple[R, ...]:
         """Returns the records of a chunk that are in the range."""
-        chunk = self._chunks[place]
+        chunk = self._chunks[position]
         start = 0 if first <= chunk.first else chunk.before(first)
         end = chunk.count if last is None or getattr(chunk.packed, _FIELDS[chunk.count - 1]).key < last else chunk.before(last, start)
-        return self._records(place) if end - start == chunk.count else tuple(map(getattr, repeat(chunk.packed), _FIELDS[start:end]))
+        return self._records(position) if end - start == chunk.count else tuple(map(getattr, repeat(chunk.packed), _FIELDS[start:end]))
 
-    def _place(self, key: bytes) -> int:
+    def _chunk_position(self, key: bytes) -> int:
         """Returns the position of the only chunk that may hold the key."""
         return max(bisect_right(self._chunks, key, key=_first) - 1, 0)
 
     def _span(self, first: bytes, last: bytes | None) -> tuple[int, int]:
         """Returns the positions of the first and last chunk that may hold keys of the range."""
-        low = self._place(first)
-        return low, len(self._chunks) - 1 if last is None else max(low, self._place(last))
+        low = self._chunk_position(first)
+        return low, len(self._chunks) - 1 if last is None else max(low, self._chunk_position(last))
 
-    def _put(self, place: int, records: tuple[R, ...], old: R | None, new: R | None) -> None:
+    def _put(self, position: int, records: tuple[R, ...], old: R | None, new: R | None) -> None:
         """Replaces a chunk by ``records``, in which ``new`` has replaced ``old``. Splits or merges chunks as needed."""
         chunks = self._chunks
         if len(records) > MAX_CHUNK:
             # New keys often sort after all others, so the last chunk is split at its end and stays full.
-            middle = len(records) // 2 if place + 1 < len(chunks) else MAX_CHUNK
-            chunks[place : place + 1] = [_chunk(records[:middle]), _chunk(records[middle:])]
+            middle = len(records) // 2 if position + 1 < len(chunks) else MAX_CHUNK
+            chunks[position : position + 1] = [_chunk(records[:middle]), _chunk(records[middle:])]
         elif not records:
-            del chunks[place]
-        elif len(records) < SMALL_CHUNK and place + 1 < len(chunks) and len(records) + chunks[place + 1].count <= MAX_CHUNK // 2:
-            chunks[place : place + 2] = [_chunk(records + self._records(place + 1))]
-        elif new is not None and new.modify_index >= chunks[place].newest:
-            chunks[place] = _chunk(records, new.modify_index)
+            del chunks[position]
+        elif len(records) < SMALL_CHUNK and position + 1 < len(chunks) and len(records) + chunks[position + 1].count <= MAX_CHUNK // 2:
+            chunks[position : position + 2] = [_chunk(records + self._records(position + 1))]
+        elif new is not None and new.modify_index >= chunks[position].newest:
+            chunks[position] = _chunk(records, new.modify_index)
         else:
-            is_kept = old is None or old.modify_index < chunks[place].newest
-            chunks[place] = _chunk(records, chunks[place].newest if is_kept else 0)
+            is_kept = old is None or old.modify_index < chunks[position].newest
+            chunks[position] = _chunk(records, chunks[position].newest if is_kept else 0)
 
 
 def _chunk(records: tuple[R, ...], newest: int = 0) -> _Chunk:

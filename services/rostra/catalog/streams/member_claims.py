@@ -63,4 +63,4 @@ def unsupported(access: AccessTables, claims: Sequence[MemberClaim]) -> list[int
         token = access.member(claim.node)
         return token is not None and not token.is_link and (token.membership is None or token.membership.key in (b"", claim.key))
 
-    return [place for place, claim in enumerate(claims) if not is_true(claim)]
+    return [position for position, claim in enumerate(claims) if not is_true(claim)]

@@ -12,7 +12,7 @@ from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import command_from_proto
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import Place
+from rostra.common.model.history import LogPosition
 from rostra.common.model.proto import topic_from_proto
 from rostra.common.model.topics import KEY_KINDS, Topic, TopicKind
 from rostra.common.role_clients.messages import KeptNotice
@@ -109,7 +109,7 @@ def topic_of(message: catalog_stream_pb2.Topic) -> Topic:
 
 def responses_for(
     send: Send | SendTokens,
-    place: Place | None,
+    position: LogPosition | None,
     stamp_of: Callable[[int], int],
     complete_contact: Callable[[catalog_stream_pb2.WatchResponse], None],
 ) -> Iterable[catalog_stream_pb2.WatchResponse]:
@@ -121,8 +121,8 @@ def responses_for(
     ``complete_contact`` adds further fields to a ``Contact``, the heartbeat that reports the server's freshness.
     """
     response = _response(send, stamp_of)
-    if place is not None:
-        response.place.index, response.place.stamp = place.index, place.stamp
+    if position is not None:
+        response.place.index, response.place.stamp = position.index, position.stamp
     if isinstance(send, SendContact):
         complete_contact(response)
     size = len(send.part.entries) if isinstance(send, SendPart) else send.size if isinstance(send, SendTokens) else 0

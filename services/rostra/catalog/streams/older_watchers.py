@@ -55,7 +55,7 @@ class OlderWatchers:
                 await asyncio.sleep(ASK_AGAIN_S)
         if not self.doubts(hello, topic, index):
             return False
-        suffix = f"+{self._driver.state.place.stamp}"
+        suffix = f"+{self._driver.state.position.stamp}"
         if self._suffixes.pop(_agent(hello), "") != suffix:
             log.warning("an older agent has views from before the log was put back: it gets new ones", extra={"node": hello.node.name})
         self._suffixes[_agent(hello)] = suffix

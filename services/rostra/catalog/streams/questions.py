@@ -16,7 +16,7 @@ from rostra.catalog.topics.publisher import MAX_PART_BYTES, EncodedPart
 from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.access.caller import Caller
 from rostra.common.model.access import ANONYMOUS_SECRET
-from rostra.common.model.history import Place, Relation
+from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.packed_instances import pack
 from rostra.common.model.topics import ACCESS_TOPIC, NAMED, Topic, TopicKind
 from rostra.common.role_clients.messages import KeptNotice, SnapshotPart
@@ -41,15 +41,15 @@ class Questions:
         return self._driver.state.applied_index
 
     @property
-    def place(self) -> Place:
-        return self._driver.state.place
+    def position(self) -> LogPosition:
+        return self._driver.state.position
 
     def version(self, topic: Topic) -> tuple[int, int]:
         """Returns the indexes of the last change of the topic and of the last change of access control."""
         topics = self._driver.state.topics
         return topics.of(Topic(topic.kind, topic.name)), topics.of(ACCESS_TOPIC)
 
-    def read(self, topic: Topic, secret: str, seen: Place) -> SnapshotPart | None:
+    def read(self, topic: Topic, secret: str, seen: LogPosition) -> SnapshotPart | None:
         """Returns what the token may see of a topic, for the hub of this process.
 
         Returns None if the hub must use its stream: the token is not known here, reads are refused, the log position ``seen`` is not in

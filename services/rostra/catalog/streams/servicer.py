@@ -54,7 +54,7 @@ from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.loop.time_slices import TimeSlice, TurnLimit, in_slices
 from rostra.common.model.access import ANONYMOUS_SECRET, digest
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.history import Place, Relation
+from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.keys import key_bytes, rule_name
 from rostra.common.model.secret import bounded_secret
 from rostra.common.model.servers import Datacenter
@@ -218,13 +218,13 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     while sends := watch.turn():
                         while watch.session.encoded:
                             self._driver.publications.count(watch.session.encoded.pop())
-                        place = self._advance(watch)
+                        position = self._advance(watch)
                         if watch.error is not None:
                             break
                         messages = (
                             message
                             for number, send in enumerate(sends)
-                            for message in responses_for(send, None if number else place, self._driver.state.stamp_of, complete_contact)
+                            for message in responses_for(send, None if number else position, self._driver.state.stamp_of, complete_contact)
                         )
                         for message in in_batches(messages) if opening.batches and len(sends) > 1 else messages:
                             yield message
@@ -270,9 +270,14 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             return
         for result in message.results:
             result.watch_told, index = result.index > 0, max(index, result.index)
-        if index and opening.takes_progress and watch.is_quiet and not watch.done and (place := self._advance(watch)) is not None:
+        if index and opening.takes_progress and watch.is_quiet and not watch.done and (position := self._advance(watch)) is not None:
             progress = message.progress
-            progress.sent, progress.index, progress.place.index, progress.place.stamp = watch.session.sent, index, place.index, place.stamp
+            progress.sent, progress.index, progress.place.index, progress.place.stamp = (
+                watch.session.sent,
+                index,
+                position.index,
+                position.stamp,
+            )
         elif index:
             watch.session.tell_progress(index)
             self._wakes.hurry(watch.changed.set)
@@ -285,12 +290,12 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if not opening.HasField("place"):
             watch.cluster_id = self._older.cluster_id(opening.hello)
             return catalog_stream_pb2.WatchResponse(hello=self._hello(watch.cluster_id))
-        place = Place(opening.place.index, opening.place.stamp)
-        if self._driver.state.relation(place) is Relation.OTHER:
+        position = LogPosition(opening.place.index, opening.place.stamp)
+        if self._driver.state.relation(position) is Relation.OTHER:
             await self._reads.wait_until_fresh(Consistency.CONSISTENT, CONFIRM_S)
-        relation = self._driver.state.relation(place)
+        relation = self._driver.state.relation(position)
         watch.cluster_id = self._driver.cluster_id
-        watch.place = place if relation is Relation.AHEAD else self._driver.state.place
+        watch.position = position if relation is Relation.AHEAD else self._driver.state.position
         return catalog_stream_pb2.WatchResponse(hello=self._hello(), relation=catalog_stream_pb2.PlaceRelation.ValueType(relation.value))
 
     def _add_datacenters(self, watch: Watcher, response: catalog_stream_pb2.WatchResponse) -> None:
@@ -300,19 +305,19 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             response.datacenters.SetInParent()
             response.datacenters.MergeFrom(self._datacenter_list)
 
-    def _advance(self, watch: Watcher) -> Place | None:
+    def _advance(self, watch: Watcher) -> LogPosition | None:
         """Advances the watcher's log position, and returns it for the next messages. Returns None if no position is to be sent.
 
         Closes the stream if this server's state may come from a different log than the watcher's views. The handshake of the next stream
         then resolves the conflict.
         """
-        if watch.place is None:
+        if watch.position is None:
             return None
         state = self._driver.state
-        relation = state.relation(watch.place)
+        relation = state.relation(watch.position)
         if relation is Relation.SAME:
-            watch.place = state.place
-            return watch.place
+            watch.position = state.position
+            return watch.position
         if relation is not Relation.AHEAD:
             watch.end(Resync("the catalog may have another log than the views"))
         return None
@@ -417,7 +422,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.session.refuse(request.subscription, error)
             return
         resume_index = request.resume_index if request.resume_cluster_id == watch.cluster_id else 0
-        if watch.place is None and watch.doubts < MAX_BARRIERS and self._older.doubts(watch.hello, topic, resume_index):
+        if watch.position is None and watch.doubts < MAX_BARRIERS and self._older.doubts(watch.hello, topic, resume_index):
             watch.doubts += 1
             stream_tasks.start(self._end_if_misled(watch, topic, resume_index), "catalog: view of an older agent")
         caller = self._access.caller_now(secret)

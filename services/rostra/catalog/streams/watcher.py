@@ -19,7 +19,7 @@ from rostra.catalog.streams.watch_stream import Send, WatchState
 from rostra.catalog.topics.kept_responses import Keeper
 from rostra.common.loop.time_slices import TurnLimit
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import Place
+from rostra.common.model.history import LogPosition
 from rostra.common.model.packed_instances import LAYOUT
 from rostra.common.model.topics import Topic
 from rostra.errors import RostraError
@@ -38,7 +38,7 @@ class Watcher:
         """The last list that was sent."""
         self.cluster_id = ""
         """The cluster ID that was sent to the watcher."""
-        self.place: Place | None = None
+        self.position: LogPosition | None = None
         """The last log position that the watcher knows. None for an older agent, which sends no position."""
         self.doubts = 0
         """The number of an older agent's views that were compared with the leader's state, to detect a rollback of the log."""

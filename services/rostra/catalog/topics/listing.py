@@ -106,12 +106,12 @@ class Listing:
         fragments = block.fragments
         if len(records) < len(fragments) or not all(fragments):
             chosen = set(map(id, records))
-            places = [place for place, record in enumerate(block.records) if id(record) in chosen]
-            for place in places:
-                if not fragments[place]:
-                    fragments[place] = fragment_of(self._form.message(block.records[place]))
-                    growth += len(fragments[place])
-            fragments = [fragments[place] for place in places]
+            positions = [position for position, record in enumerate(block.records) if id(record) in chosen]
+            for position in positions:
+                if not fragments[position]:
+                    fragments[position] = fragment_of(self._form.message(block.records[position]))
+                    growth += len(fragments[position])
+            fragments = [fragments[position] for position in positions]
         selected = Selected.of(records, fragments)
         if name is not None:
             if len(block.selections) >= MAX_SELECTIONS:
@@ -139,18 +139,18 @@ class Listing:
         number, key_of = bisect_right(self._bounds, key) - 1, self._form.key
         block = self._writable(number)
         records, fragments = block.records, block.fragments
-        place = len(records)
+        position = len(records)
         if records and key <= key_of(records[-1]):
-            place = bisect_left(records, key, key=key_of)
-            if key_of(records[place]) == key:
-                del records[place]
-                self.size -= RECORD_BYTES + len(fragments.pop(place))
+            position = bisect_left(records, key, key=key_of)
+            if key_of(records[position]) == key:
+                del records[position]
+                self.size -= RECORD_BYTES + len(fragments.pop(position))
         if record is not None:
-            records.insert(place, record)
-            fragments.insert(place, fragment)
+            records.insert(position, record)
+            fragments.insert(position, fragment)
             self.size += RECORD_BYTES + len(fragment)
         if len(records) > BLOCK_RECORDS:
-            cut = BLOCK_RECORDS if self.pending and place == BLOCK_RECORDS else len(records) // 2  # loading in order leaves full blocks
+            cut = BLOCK_RECORDS if self.pending and position == BLOCK_RECORDS else len(records) // 2  # loading in order leaves full blocks
             self._blocks.insert(number + 1, Block(records[cut:], fragments[cut:], self._captures))
             self._bounds.insert(number + 1, key_of(records[cut]))
             del records[cut:], fragments[cut:]

@@ -76,8 +76,8 @@ def merge(current: Sequence[Object], given: Sequence[Object]) -> list[Object]:
     """Returns the current links merged with the given ones. A given link replaces a current one with the same name."""
     merged = [*current]
     for link in given:
-        place = next((place for place, old in enumerate(merged) if _is_same(old, link)), len(merged))
-        merged[place : place + 1] = [link]
+        position = next((position for position, old in enumerate(merged) if _is_same(old, link)), len(merged))
+        merged[position : position + 1] = [link]
     return merged
 
 

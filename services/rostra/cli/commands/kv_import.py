@@ -88,9 +88,9 @@ def _entry(number: int, item: Any) -> Write:
         raise BadRequest(f'Cannot unmarshal data: the "flags" of key {key} are not a whole number from 0 to {2**64 - 1}')
     if not isinstance(value, str):
         raise BadRequest(f'Cannot unmarshal data: the "value" of key {key} is not a text in base64')
-    for place in ("namespace", "partition"):
-        if fields.get(place) not in (None, "", "default"):
-            raise BadRequest(f'Cannot unmarshal data: key {key} has a "{place}"; there is only one {place}, "default"')
+    for scope in ("namespace", "partition"):
+        if fields.get(scope) not in (None, "", "default"):
+            raise BadRequest(f'Cannot unmarshal data: key {key} has a "{scope}"; there is only one {scope}, "default"')
     try:
         return Write(key, flags, decode_base64(value))
     except ValueError as error:

@@ -219,8 +219,8 @@ def _service(process: Mapping[str, Any]) -> list[str]:
 
 
 def _server_service(process: Mapping[str, Any]) -> list[str]:
-    place = process["address"] or process["host"] or "-"
-    return [process["server"], ",".join(process["roles"]) or "-", process["state"], process["version"] or "unknown", place]
+    location = process["address"] or process["host"] or "-"
+    return [process["server"], ",".join(process["roles"]) or "-", process["state"], process["version"] or "unknown", location]
 
 
 def _lines(text: str, room: int) -> list[str]:

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from rostra.common.backup.consul_fields import to_consul
-from rostra.common.backup.records import PlacedService, Record
+from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model.access import MANAGEMENT_POLICY, READ_ONLY_POLICY, AuthMethod, BindingRule, Bootstrap, Policy, Role, Token
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import CONSUL_SERVICE, Check, Node
@@ -40,10 +40,10 @@ def compared(record: Record) -> Compared | None:
         case Node():
             meta = {name: value for name, value in record.meta.items() if not name.startswith("consul-")}
             return _of(replace(record, meta=meta), record.name.lower())
-        case PlacedService() if record.service.id != CONSUL_SERVICE:
-            return _of(record.service, place(record.node, record.service.id))
+        case ServiceOnNode() if record.service.id != CONSUL_SERVICE:
+            return _of(record.service, node_entry_key(record.node, record.service.id))
         case Check():
-            return _of(replace(record, output="", service_tags=(), status_since_ns=0), place(record.node, record.check_id))
+            return _of(replace(record, output="", service_tags=(), status_since_ns=0), node_entry_key(record.node, record.check_id))
         case Policy() if record.id in (MANAGEMENT_POLICY, READ_ONLY_POLICY):
             return None
         case PreparedQuery():
@@ -62,7 +62,7 @@ def compared(record: Record) -> Compared | None:
             return None
 
 
-def place(node: str, entry_id: str) -> str:
+def node_entry_key(node: str, entry_id: str) -> str:
     """Returns the key of a service or check. It is in lower case, because the catalog ignores case in both parts."""
     return f"{node}\0{entry_id}".lower()
 

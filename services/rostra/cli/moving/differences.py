@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgpack
 from msgspec import Struct
 
-from rostra.cli.moving.compared import compared, place
+from rostra.cli.moving.compared import compared, node_entry_key
 from rostra.common.backup.records import KINDS, Record, identify
 from rostra.common.model.access import Token
 from rostra.common.model.catalog import Check, HealthStatus
@@ -126,7 +126,7 @@ def _facts(record: Record) -> dict[str, object]:
         case Check():
             return {"is_ttl": record.type == "ttl", "is_critical": record.status is HealthStatus.CRITICAL}
         case Session():
-            checks = [place(record.node, each) for each in (*record.node_checks, *record.service_checks, *record.checks)]
+            checks = [node_entry_key(record.node, each) for each in (*record.node_checks, *record.service_checks, *record.checks)]
             return {"has_ttl": has_ttl(record), "checks": checks, "deletes": record.behavior is SessionBehavior.DELETE}
         case KeyValue() | PreparedQuery():
             return {"session": record.session}

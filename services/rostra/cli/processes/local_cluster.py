@@ -188,8 +188,8 @@ class _Cluster(ProcessGroup):
 
     async def _start(self, node: Node) -> None:
         process = await self._spawn(node.name, ["agent", *self._flags[node]], self._logs[node])
-        place = node.endpoint(self._ports["http"]) if node.port_offset else node.address
-        self._say(f"{node.name} is process {process.pid}, at {place}")
+        location = node.endpoint(self._ports["http"]) if node.port_offset else node.address
+        self._say(f"{node.name} is process {process.pid}, at {location}")
         self._endings[node.name] = asyncio.create_task(self._follow(node, process))
 
     async def _follow(self, node: Node, process: asyncio.subprocess.Process) -> str:

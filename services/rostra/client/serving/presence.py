@@ -22,7 +22,7 @@ from rostra.client.errors import BadSetting, ClientError, NotReachable, Refused
 from rostra.client.http import Http
 from rostra.client.serving.listening import Listening
 from rostra.client.serving.loopback import warn_of_loopback
-from rostra.client.serving.registration import Registration, places
+from rostra.client.serving.registration import Registration, tcp_addresses
 from rostra.client.serving.replacement import await_successor, is_set_within, leave_behind, remove_predecessors
 
 log = logging.getLogger("rostra.client.serving")
@@ -151,7 +151,7 @@ class Presence:
                 pause = min(2 * pause, LOOK_MAX_S)
         except NotImplementedError:
             return self._registration.at(None)
-        return self._registration.at(places(names))
+        return self._registration.at(tcp_addresses(names))
 
     async def _arrive(self, http: Http, service: Service) -> None:
         """Does the work that follows the first registration. It is a separate task so that it cannot delay a heartbeat."""

@@ -29,7 +29,7 @@ DEREGISTER_AFTER_S: Final = 60.0
 PORT_MAX: Final = 65535
 
 AnyClient: TypeAlias = "Client | sync.Client"
-Place: TypeAlias = tuple[str, int]
+SocketAddress: TypeAlias = tuple[str, int]
 """The address and the port of a listening socket."""
 
 
@@ -70,20 +70,20 @@ class Registration:
         """Returns a separate HTTP client for the agent, so that the application can keep using its own."""
         return Http((self.client or Client())._http._settings)
 
-    def at(self, places: Collection[Place] | None) -> Service:
+    def at(self, sockets: Collection[SocketAddress] | None) -> Service:
         """Returns the instance to register for this process, with a new ID on each call. The argument lists the addresses on which the
         server listens, or is None if they are unknown."""
-        port = self.service.port or _only_port(places)
+        port = self.service.port or _only_port(sockets)
         identity = f"{self.service.name}-{os.getpid()}-{secrets.token_hex(4)}"
         heartbeat = Check(
             id=f"{identity}:heartbeat", name="Heartbeat of the process", ttl=self.ttl, status="passing", deregister_after=DEREGISTER_AFTER_S
         )
-        address = self.service.address or _address([host for host, number in places or () if number == port])
+        address = self.service.address or _address([host for host, number in sockets or () if number == port])
         copies = [replace(check, id=f"{identity}:check:{check.id}") for check in self.service.checks if _needs_copy(check)]
         return replace(self.service, id=identity, port=port, address=address, checks=(heartbeat, *self.service.checks, *copies))
 
 
-def places(names: Iterable[Any]) -> set[Place]:
+def tcp_addresses(names: Iterable[Any]) -> set[SocketAddress]:
     """Returns the address and port of each TCP socket name. Unix sockets, whose names are strings, are skipped."""
     return {(name[0].partition("%")[0], name[1]) for name in names if isinstance(name, tuple)}
 
@@ -98,12 +98,12 @@ def _needs_copy(check: Check) -> bool:
     return bool(check.id) and not has_ttl
 
 
-def _only_port(places: Collection[Place] | None) -> int:
-    if places is None:
+def _only_port(sockets: Collection[SocketAddress] | None) -> int:
+    if sockets is None:
         raise BadSetting(
             "service.port: only Linux tells at which port this server listens: specify the port, as in Service('web', port=80)"
         )
-    ports = sorted({port for _, port in places})
+    ports = sorted({port for _, port in sockets})
     if len(ports) != 1:
         found = f"listens on the ports {', '.join(map(str, ports))}" if ports else "listens on no TCP port"
         raise BadSetting(f"service.port: the process {found}: specify the one that clients use, as in Service('web', port=80)")

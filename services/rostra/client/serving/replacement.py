@@ -90,8 +90,8 @@ async def _heartbeats_at_port(agent: Agent, service: Service) -> list[CheckResul
     """
     services = await agent.services()
     own = services.get(service.id, service)  # registration at a gateway replica may have added an address
-    place = own.name, own.address, own.port
-    there = {other.id for other in services.values() if (other.name, other.address, other.port) == place}
+    endpoint = own.name, own.address, own.port
+    there = {other.id for other in services.values() if (other.name, other.address, other.port) == endpoint}
     checks = [check for check in (await agent.checks()).values() if check.service_id in there]
     unhealthy = {check.service_id for check in checks if check.status == CRITICAL}
     heartbeats = [check for check in checks if check.name == service.checks[0].name]

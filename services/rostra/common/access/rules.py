@@ -131,22 +131,22 @@ class _Reader:
                 else:
                     _refuse(body, f"{form} policy", f"{_quoted(name)} has no block")
 
-    def _add(self, form: str, name: str, table: Table, place: Node) -> None:
+    def _add(self, form: str, name: str, table: Table, block: Node) -> None:
         """Adds the rule with these fields. If a field is given twice, the last one counts."""
         if len(self._rules) >= MAX_RULES:
-            _fail_to_parse(place, f"more than {MAX_RULES} rules")
+            _fail_to_parse(block, f"more than {MAX_RULES} rules")
         resource, is_prefix = _FORMS[form]
         fields = {written.lower(): node for written, node in table.entries}
         policy = fields.pop("policy", None)
         if policy is None:
-            _refuse(place, f"{form} policy", f"{_quoted(name)} has no policy")
+            _refuse(block, f"{form} policy", f"{_quoted(name)} has no policy")
         level = _level(policy, resource, f"{form} policy")
         intentions = None
         if resource is Resource.SERVICE and (node := fields.pop("intentions", None)) is not None and node.value not in (None, ""):
             intentions = _level(node, resource, f"{form} intentions policy")
         for field, node in fields.items():
             self._take_unknown(node, field, _FIELDS, f"a field of a {form} rule", "it has no effect")
-        self._rules.append(Rule(resource, name, is_prefix, level, intentions, place.line))
+        self._rules.append(Rule(resource, name, is_prefix, level, intentions, block.line))
 
     def _take_unknown(self, node: Node, written: str, known: list[str], kind: str, effect: str) -> None:
         """Rejects a word that resembles a known one, and warns about any other. Once the warning limit is reached, it skips the slow

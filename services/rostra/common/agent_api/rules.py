@@ -128,7 +128,7 @@ def command_bytes(value: Service | Check) -> int:
     match value:
         case Service():
             parts = [value.id, value.name, value.kind, value.address, value.socket_path, *value.tags, *value.meta, *value.meta.values()]
-            parts += [text for tag, place in value.tagged_addresses.items() for text in (tag, place.address)]
+            parts += [text for tag, tagged in value.tagged_addresses.items() for text in (tag, tagged.address)]
             parts += [value.proxy, *(each.name for each in value.ports), *(astuple(value.locality) if value.locality else ())]
         case Check():
             parts = [value.node, value.check_id, value.name, value.notes, value.output, value.service_id, value.service_name, value.type]

@@ -10,7 +10,7 @@ reads them.
 ``reader``         reads the records from a file of either format
 ``schedule``       the gossip tag of scheduled backups, the syntax of their destination, and their names
 ``seal``           encrypts a file in the age format, whose keys are written in ``bech32``
-``places``         lists and reads a backup destination: a directory or an S3 bucket
+``destinations``         lists and reads a backup destination: a directory or an S3 bucket
 ``other_files``    distinguishes the files of other programs from corrupt backups
 ``newest``         selects the newest backup at a destination
 ``sources``        finds the backup that an operator names, and decrypts it

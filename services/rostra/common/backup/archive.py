@@ -296,13 +296,13 @@ class ArchiveReader:
             head = tarfile.TarInfo.frombuf(block, "utf-8", "strict")
         except (tarfile.TarError, UnicodeError):
             raise BadSnapshot("the file is damaged or no snapshot: its decompressed content is no tar archive") from None
-        self._check_place(head.name)
+        self._check_member_order(head.name)
         limit = MAX_STATE_BYTES if head.name == CONSULS_STATE else MEMBER_BYTES if head.name.startswith(STATE) else SMALL_BYTES
         if not head.isfile() or not 0 <= head.size <= limit:
             raise BadSnapshot(f"the snapshot is damaged: {head.name} is not a file of at most {limit} bytes")
         self._member = _Member(head.name, head.size)
 
-    def _check_place(self, name: str) -> None:
+    def _check_member_order(self, name: str) -> None:
         if not self._sums and name in (CONSULS_STATE, SUMS):
             self.is_consuls_format = True
         wanted = self._wanted()
@@ -310,8 +310,8 @@ class ArchiveReader:
             return
         if not self._sums:
             raise BadSnapshot(f"the file is no snapshot: it begins with {name}, not with {META}")
-        place = f"it has {name} instead of {' or '.join(wanted)}" if wanted else f"{name} comes after the end"
-        raise BadSnapshot(f"the snapshot is damaged: {place}")
+        problem = f"it has {name} instead of {' or '.join(wanted)}" if wanted else f"{name} comes after the end"
+        raise BadSnapshot(f"the snapshot is damaged: {problem}")
 
     def _wanted(self) -> list[str]:
         """Returns the names of the members that may come next, or an empty list at the end."""

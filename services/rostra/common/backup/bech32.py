@@ -29,7 +29,7 @@ def decode(label: str, text: str, size: int) -> bytes | None:
 
 
 def _groups(number: int, count: int) -> list[int]:
-    return [number >> 5 * place & 31 for place in reversed(range(count))]
+    return [number >> 5 * position & 31 for position in reversed(range(count))]
 
 
 def _remainder(groups: Iterable[int]) -> int:

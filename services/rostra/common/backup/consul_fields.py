@@ -89,18 +89,18 @@ def from_consul(kind: type[S], fields: Any) -> S:
     """Builds a record from a msgpack map. Unknown fields are skipped, and missing ones get their default. Raises ``OddField``."""
     if type(fields) is not dict:
         raise TypeError(dict)
-    defaults, places = _layout(kind)
+    defaults, slots = _layout(kind)
     values = list(defaults)
-    for place, key, plain, default, field in places:
+    for position, key, plain, default, field in slots:
         value = fields.get(key)
         if value is None or value is default:
             continue
         if plain is str and type(value) is bytes:
-            values[place] = value.decode("utf-8", "replace")
+            values[position] = value.decode("utf-8", "replace")
         elif plain is type(value):
-            values[place] = value
+            values[position] = value
         else:
-            values[place] = _read_field(field, value, fields)
+            values[position] = _read_field(field, value, fields)
     return kind(*values)
 
 
@@ -342,12 +342,12 @@ def _layout(kind: type[msgspec.Struct]) -> tuple[tuple[Any, ...], tuple[tuple[in
     """Returns the defaults of all fields, and a tuple for each field in Consul's record: its position among all fields, its map key,
     ``Codec.plain``, the encoded value that means its default, and the field itself."""
     fields = _fields(kind)
-    places = tuple(
-        (place, field.key, field.codec.plain, _written_default(field, field.codec), field)
-        for place, field in enumerate(fields)
+    slots = tuple(
+        (position, field.key, field.codec.plain, _written_default(field, field.codec), field)
+        for position, field in enumerate(fields)
         if field.codec is not None
     )
-    return tuple(field.default for field in fields), places
+    return tuple(field.default for field in fields), slots
 
 
 def _written_default(field: _Field, codec: Codec) -> Any:

@@ -21,7 +21,7 @@ from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.consul_fields import OddField, from_consul, text, to_consul
 from rostra.common.backup.consul_keys import KEY_TYPE, KeyRun, leading_keys
 from rostra.common.backup.frames import decode_frame, from_frame, to_frame
-from rostra.common.backup.records import KINDS, DeletedKey, Finding, PlacedService, Record, finding, shown
+from rostra.common.backup.records import KINDS, DeletedKey, Finding, Record, ServiceOnNode, finding, shown
 from rostra.common.model.access import MANAGEMENT_POLICY, AuthMethod, BindingRule, Bootstrap, Link, Policy, Role, Token, change_hash
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, HealthStatus, Node, Service, default_port
@@ -104,7 +104,7 @@ def write_state(records: Iterable[Record], index: int, datacenter: str) -> Itera
                 yield registration(record)
                 if record.coordinate is not None:
                     yield bytes([Type.COORDINATES]) + pack([{"Node": record.name, "Segment": "", "Coord": to_consul(record.coordinate)}])
-            case PlacedService(name, service):
+            case ServiceOnNode(name, service):
                 tables[f"service.{service.name}"] = None
                 yield registration(nodes[name.lower()], Service=to_consul(service))
             case Check():
@@ -268,7 +268,7 @@ def _registration(fields: dict[bytes, Any]) -> list[Record | Finding]:
     try:
         if service is not None:
             read = from_consul(Service, service)
-            return [PlacedService(text(fields.get(b"Node")), read if read.port else replace(read, port=default_port(read.ports)))]
+            return [ServiceOnNode(text(fields.get(b"Node")), read if read.port else replace(read, port=default_port(read.ports)))]
         return [from_consul(Node, fields)] if check is None else _check({**check})
     except TypeError:
         raise OddField("Service" if service is not None else "Check") from None

@@ -10,7 +10,7 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 from msgspec.structs import astuple, replace
 
-from rostra.common.backup.records import PlacedService, Record
+from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model import key_history, proto, proto_access, proto_keys, proto_queries
 from rostra.common.model.access import AuthMethod, BindingRule, Bootstrap, Policy, Role, Token
 from rostra.common.model.autopilot import AutopilotConfiguration
@@ -39,9 +39,9 @@ def _check_to_proto(check: Check) -> catalog_pb2.Check:
 _FRAMES: Final[Mapping[str, tuple[type, Callable[[Any], Any], Callable[[Any], Record]]]] = {
     "node": (Node, proto.node_to_proto, proto.node_from_proto),
     "service": (
-        PlacedService,
-        lambda placed: command_pb2.ServiceRecord(node=placed.node, service=proto.service_to_proto(placed.service)),
-        lambda message: PlacedService(message.node, proto.service_from_proto(message.service)),
+        ServiceOnNode,
+        lambda record: command_pb2.ServiceRecord(node=record.node, service=proto.service_to_proto(record.service)),
+        lambda message: ServiceOnNode(message.node, proto.service_from_proto(message.service)),
     ),
     "check": (Check, _check_to_proto, lambda message: replace(proto.check_from_proto(message), status_since_ns=message.status_since_ns)),
     "session": (Session, proto_keys.session_to_proto, proto_keys.session_from_proto),

@@ -13,7 +13,7 @@ from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta, Recor
 from rostra.common.backup.consul_keys import KeyRun
 from rostra.common.backup.consul_state import StateReader
 from rostra.common.backup.frames import CONTENT, LENGTH, FrameReader, decode_frame, decode_keys, from_frame
-from rostra.common.backup.records import KINDS, Finding, PlacedService, Record, finding, identify, shown
+from rostra.common.backup.records import KINDS, Finding, Record, ServiceOnNode, finding, identify, shown
 from rostra.common.backup.soundness import MAY_LOSE_EFFECTS, Soundness, lost_effects
 from rostra.common.model.access import Policy
 from rostra.common.model.catalog import Check, CoordinateUpdate, Node
@@ -31,7 +31,7 @@ FRAMES_AT_ONCE: Final = 128
 """The number of frames that are decoded in one step, which takes under a millisecond for keys."""
 SMALL_FRAME_BYTES: Final = 64 * 1024
 """A frame up to this size stays within every size limit when default values are filled in."""
-ALWAYS_COUNTED: Final = (Node, PlacedService, Check)
+ALWAYS_COUNTED: Final = (Node, ServiceOnNode, Check)
 """The types that a summary names even if there are none."""
 
 
@@ -73,7 +73,7 @@ class SnapshotReader:
         self._frames = FrameReader()
         self._soundness = Soundness()
         self._tally = Tally()
-        self._place = 0
+        self._kind_position = 0
         """The position in ``CONTENT`` of the last frame's kind. Frames must come in that order."""
         self._records = 0
 
@@ -194,7 +194,7 @@ class SnapshotReader:
 
     def _own_keys(self, frames: Sequence[bytes]) -> KeyRun | None:
         """Returns the frames as one run if they are all valid keys and follow a key."""
-        if CONTENT[self._place] != "key" or (keys := decode_keys(frames)) is None:
+        if CONTENT[self._kind_position] != "key" or (keys := decode_keys(frames)) is None:
             return None
         run = KeyRun(keys, [LENGTH.size + len(data) for data in frames])
         return run if self._accept_keys(run) else None
@@ -202,9 +202,9 @@ class SnapshotReader:
     def _own_record(self, data: bytes) -> Record:
         frame = decode_frame(data)
         kind = frame.WhichOneof("content")
-        if kind is None or kind not in CONTENT[self._place :]:
+        if kind is None or kind not in CONTENT[self._kind_position :]:
             raise Conflict(f"the catalog's snapshot has a frame out of place: {kind or 'of an unknown kind'}")
-        self._place = CONTENT.index(kind)
+        self._kind_position = CONTENT.index(kind)
         record = from_frame(frame, kind)
         if len(data) <= SMALL_FRAME_BYTES:
             self._soundness.reuse_frame(record, frame)

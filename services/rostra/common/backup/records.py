@@ -21,7 +21,7 @@ MAX_SHOWN: Final = 200
 """The maximum number of characters of a name or a problem in a report."""
 
 
-class PlacedService(Struct, frozen=True):
+class ServiceOnNode(Struct, frozen=True):
     """A service instance with the name of its node."""
 
     node: str
@@ -35,7 +35,7 @@ class DeletedKey(Struct, frozen=True):
 
 
 Record: TypeAlias = (
-    Node | PlacedService | Check | CoordinateUpdate | Session | KeyValue | DeletedKey | AccessRecord | Bootstrap | PreparedQuery
+    Node | ServiceOnNode | Check | CoordinateUpdate | Session | KeyValue | DeletedKey | AccessRecord | Bootstrap | PreparedQuery
     | HistoryPrefix | PastChange | ClusterLink | AutopilotConfiguration
 )  # fmt: skip
 """Only Consul's format has a ``CoordinateUpdate`` and a ``DeletedKey``."""
@@ -105,7 +105,7 @@ def _key_name(record: KeyValue | DeletedKey) -> str:
 
 KINDS: Final[Mapping[type, Kind]] = {
     Node: Kind("node", "nodes", lambda node: node.name),
-    PlacedService: Kind("service", "services", lambda placed: f"{placed.node}/{placed.service.id}"),
+    ServiceOnNode: Kind("service", "services", lambda record: f"{record.node}/{record.service.id}"),
     Check: Kind("check", "checks", lambda check: f"{check.node}/{check.check_id}"),
     CoordinateUpdate: Kind("coordinate", "coordinates", lambda update: update.node),
     Session: Kind("session", "sessions", lambda session: _described(session.id, session.name)),

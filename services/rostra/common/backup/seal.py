@@ -234,11 +234,11 @@ def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
     """Returns the ephemeral share and the wrapped file key of each X25519 stanza. Stanzas of other types are only checked for syntax."""
     if not header.startswith(_VERSION + b"\n"):
         raise BadSnapshot("the sealed snapshot is damaged, or has another version of the format than age v1")
-    found, place = [], len(_VERSION) + 1
-    while place < len(header):
-        if (stanza := _STANZA.match(header, place)) is None:
+    found, offset = [], len(_VERSION) + 1
+    while offset < len(header):
+        if (stanza := _STANZA.match(header, offset)) is None:
             raise BadSnapshot(_CORRUPT_HEADER)
-        place, (kind, *arguments) = stanza.end(), stanza[1].split()
+        offset, (kind, *arguments) = stanza.end(), stanza[1].split()
         if kind == b"X25519":
             found.append((_from_base64(b" ".join(arguments), KEY_BYTES), _from_base64(stanza[2], FILE_KEY_BYTES + TAG_BYTES)))
         else:

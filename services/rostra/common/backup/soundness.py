@@ -12,11 +12,11 @@ from typing import Final
 
 from rostra.common.access.identities import TEMPLATES
 from rostra.common.backup.frames import to_frame
-from rostra.common.backup.records import DeletedKey, PlacedService, Record
+from rostra.common.backup.records import DeletedKey, Record, ServiceOnNode
 from rostra.common.model.access import AuthMethod, BindingRule, Policy, Role, Token
 from rostra.common.model.access_rules import CONFIG_KEYS, check_access_record
 from rostra.common.model.catalog import NO_DEFINITION, Check, CoordinateUpdate, Node
-from rostra.common.model.key_history import MAX_KEEP, HistoryPrefix, PastChange, key_at, number_at, place_of
+from rostra.common.model.key_history import MAX_KEEP, HistoryPrefix, PastChange, key_at, number_at, sort_key_of
 from rostra.common.model.key_rules import check_key, check_session
 from rostra.common.model.keys import MAX_COMMAND_BYTES, KeyValue
 from rostra.common.model.links import ClusterLink
@@ -56,7 +56,7 @@ class Soundness:
     def reuse_frame(self, record: Record, frame: command_pb2.StateFrame) -> None:
         """Caches the frame that a small service or check was decoded from, so that the record is not converted back. A check definition
         is always converted, because its durations can overflow."""
-        if type(record) is PlacedService or (type(record) is Check and record.definition is NO_DEFINITION):
+        if type(record) is ServiceOnNode or (type(record) is Check and record.definition is NO_DEFINITION):
             frame.DiscardUnknownFields()  # a newer server would apply them, and its state would diverge
             self._framed = record, frame
 
@@ -75,7 +75,7 @@ class Soundness:
             _require(len(record.key) <= MAX_KEY_BYTES, "its name is too long")
         elif isinstance(record, PastChange):
             key, number = key_at(record.key), number_at(record.key)
-            _require(0 < number < 1 << 62 and record.key == place_of(key, number), "its place is invalid")
+            _require(0 < number < 1 << 62 and record.key == sort_key_of(key, number), "its place is invalid")
             self.check(KeyValue(key, b"" if record.before is None else record.before.value))
         elif isinstance(record, CoordinateUpdate):
             check_coordinate_update(record)
@@ -105,7 +105,7 @@ class Soundness:
                 _require_names(record.name)
                 _require(record.name.lower() not in self._nodes, "it is there twice")
                 self._nodes.add(record.name.lower())
-            case PlacedService(node, service):
+            case ServiceOnNode(node, service):
                 _require_names(service.id, service.name)
                 self._require_node(node)
                 self._services.add((node.lower(), service.id.lower()))

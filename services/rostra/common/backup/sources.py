@@ -23,9 +23,9 @@ from typing import IO, TYPE_CHECKING, Final, NamedTuple
 
 from rostra.common.backup import archive
 from rostra.common.backup.archive import BadSnapshot, description_in
+from rostra.common.backup.destinations import CONNECTIONS, Bucket, Directory, Stored
 from rostra.common.backup.newest import Candidate, choose, saved_s
 from rostra.common.backup.other_files import is_log_or_marker, is_other_archive, may_be_backup
-from rostra.common.backup.places import CONNECTIONS, Bucket, Directory, Stored
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
 from rostra.common.text.text_files import as_utf8
 from rostra.errors import BadRequest, RostraError
@@ -150,22 +150,22 @@ def list_backups(source: str, key_file: str = "") -> list[Candidate]:
     """Returns the backups in a directory or below ``s3://BUCKET/PREFIX``, the oldest first. Files with the name of a scheduled backup are
     not opened."""
     with _explained(f"Error listing {source}"):
-        place = _bucket(source) or Directory(Path(source))
-        files = _visible(place)
-        found = [named for each in files if (named := _by_name(place, each))]
-        found += _described(place, [each for each in files if not _by_name(place, each)], Keys(key_file))
+        destination = _bucket(source) or Directory(Path(source))
+        files = _visible(destination)
+        found = [named for each in files if (named := _by_name(destination, each))]
+        found += _described(destination, [each for each in files if not _by_name(destination, each)], Keys(key_file))
         backups = [each for each in found if not each.is_other]
         return sorted(backups, key=lambda each: (each.time_s, each.meta.index if each.meta else 0, each.source))
 
 
 def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequence[str], IO[bytes], int | None]:
     """Resolves the source to one file. Returns its name, the notes about other files, the open file and its size."""
-    place: Bucket | Directory
+    destination: Bucket | Directory
     if (bucket := _bucket(source)) is not None:
         prefix, _, name = source.rpartition("/")
         above = _bucket(prefix) if name and prefix != "s3:/" else None
         try:
-            place, files = bucket, [] if above and source.endswith((ENDING, SEALED_ENDING)) else _visible(bucket)
+            destination, files = bucket, [] if above and source.endswith((ENDING, SEALED_ENDING)) else _visible(bucket)
         except Exception as refusal:
             if above is None or not hasattr(refusal, "response"):
                 raise
@@ -176,22 +176,22 @@ def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequenc
         if not files and above is not None:
             return source, (), *above.read(name)
     elif os.path.isdir(source):
-        place = Directory(Path(source))
-        files = _visible(place)
+        destination = Directory(Path(source))
+        files = _visible(destination)
     else:
         file = open(source, "rb")  # noqa: SIM115 (the caller closes it)
         return source, (), file, size_of(file)
-    candidates = _described(place, _worth_opening(files), keys)
+    candidates = _described(destination, _worth_opening(files), keys)
     if all(each.is_other for each in candidates):
         raise ValueError("it has no file that is a backup")
     try:
         chosen, notes = choose(candidates, time.time(), has_key=bool(keys.path), needs_secrets=needs_secrets)
     except ValueError:
         # The error must offer the newest readable file, which may be one that was skipped.
-        if earlier := _before_unreadable(place, files, candidates, keys):
+        if earlier := _before_unreadable(destination, files, candidates, keys):
             choose([*candidates, *earlier], time.time(), has_key=bool(keys.path))
         raise
-    return chosen.source, notes, *place.read(chosen.source.rpartition("/" if bucket else os.sep)[2])
+    return chosen.source, notes, *destination.read(chosen.source.rpartition("/" if bucket else os.sep)[2])
 
 
 def _bucket(source: str) -> Bucket | None:
@@ -202,9 +202,9 @@ def _bucket(source: str) -> Bucket | None:
     return Bucket(*parts)
 
 
-def _visible(place: Directory | Bucket) -> list[Stored]:
+def _visible(destination: Directory | Bucket) -> list[Stored]:
     """Returns the files whose names are not hidden. A file that is still being written has a hidden name."""
-    files = [*place.files(), *(place.broken_links() if isinstance(place, Directory) else ())]
+    files = [*destination.files(), *(destination.broken_links() if isinstance(destination, Directory) else ())]
     return [each for each in files if each.name and not each.name.startswith(".")]
 
 
@@ -213,11 +213,11 @@ def _scheduled(name: str) -> tuple[str, str, int] | None:
     return (found[1], *named) if (named := prefix_and_time(name)) and (found := _CLUSTER.match(named[0])) else None
 
 
-def _by_name(place: Directory | Bucket, file: Stored) -> Candidate | None:
+def _by_name(destination: Directory | Bucket, file: Stored) -> Candidate | None:
     """Returns what the name of a scheduled backup says about it, or None for any other file."""
     if (named := _scheduled(file.name)) is None:
         return None
-    return Candidate(place.where(file.name), file.size, named[2], file.name.endswith(SEALED_ENDING), named[0])
+    return Candidate(destination.where(file.name), file.size, named[2], file.name.endswith(SEALED_ENDING), named[0])
 
 
 def _worth_opening(files: Sequence[Stored]) -> list[Stored]:
@@ -235,17 +235,21 @@ def _worth_opening(files: Sequence[Stored]) -> list[Stored]:
     return others + [each for servers in last.values() for _, each in sorted(servers.values())[-MAX_SERVERS:]]
 
 
-def _before_unreadable(place: Directory | Bucket, files: Sequence[Stored], opened: Sequence[Candidate], keys: Keys) -> list[Candidate]:
+def _before_unreadable(
+    destination: Directory | Bucket, files: Sequence[Stored], opened: Sequence[Candidate], keys: Keys
+) -> list[Candidate]:
     """Returns the readable ones among the skipped files of each cluster that has an unreadable scheduled backup."""
     clusters, sources = {each.named_cluster for each in opened if each.meta is None}, {each.source for each in opened}
-    skipped = [each for each in files if (named := _by_name(place, each)) and named.cluster in clusters and named.source not in sources]
-    return [each for each in _described(place, skipped, keys) if each.meta is not None]
+    skipped = [
+        each for each in files if (named := _by_name(destination, each)) and named.cluster in clusters and named.source not in sources
+    ]
+    return [each for each in _described(destination, skipped, keys) if each.meta is not None]
 
 
-def _described(place: Directory | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:
+def _described(destination: Directory | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:
     """Reads the start of each file, and returns the candidates. Omits only files whose start shows that they are not backups."""
-    describe = partial(_describe, place, keys)
-    if isinstance(place, Directory):
+    describe = partial(_describe, destination, keys)
+    if isinstance(destination, Directory):
         return list(filter(None, map(describe, files)))
     from concurrent.futures import ThreadPoolExecutor  # imported only for a bucket
 
@@ -253,9 +257,9 @@ def _described(place: Directory | Bucket, files: Sequence[Stored], keys: Keys) -
         return list(filter(None, pool.map(describe, files)))
 
 
-def _describe(place: Directory | Bucket, keys: Keys, file: Stored) -> Candidate | None:
-    found = _by_name(place, file) or Candidate(place.where(file.name), file.size, file.time_s, is_sealed=False)
-    with closing(place.start_of(file)) as start:
+def _describe(destination: Directory | Bucket, keys: Keys, file: Stored) -> Candidate | None:
+    found = _by_name(destination, file) or Candidate(destination.where(file.name), file.size, file.time_s, is_sealed=False)
+    with closing(destination.start_of(file)) as start:
         try:
             head = _head_of(start)
         except Exception as error:  # including botocore's errors
@@ -269,20 +273,20 @@ def _describe(place: Directory | Bucket, keys: Keys, file: Stored) -> Candidate 
         try:
             meta = description_in(keys.unsealed("it", parts) if is_sealed else parts)
         except BadSnapshot as error:
-            return found._replace(problem=_reason(error), is_other=_is_other(place, keys, file, head))
+            return found._replace(problem=_reason(error), is_other=_is_other(destination, keys, file, head))
         except Exception as error:
             return found._replace(problem=_reason(error))
     return found._replace(meta=meta, time_s=found.time_s if found.named_cluster else int(saved_s(meta)) or found.time_s)
 
 
-def _is_other(place: Directory | Bucket, keys: Keys, file: Stored, head: bytes) -> bool:
+def _is_other(destination: Directory | Bucket, keys: Keys, file: Stored, head: bytes) -> bool:
     """Whether a file without valid metadata belongs to another program. ``head`` is its start."""
     if file.name.endswith((ENDING, SEALED_ENDING)):
         return False
     is_sealed = archive.is_sealed(head)
     if not is_sealed and not head.startswith(archive.GZIP_MAGIC):
         return is_log_or_marker(file.name)
-    with closing(place.start_of(file)) as parts:
+    with closing(destination.start_of(file)) as parts:
         try:
             return is_other_archive(file.name, keys.unsealed("it", parts) if is_sealed else parts)
         except Exception:  # including botocore's errors; the caller reports the file as unreadable

@@ -47,7 +47,7 @@ class Token(Struct, frozen=True):
 
     kind: str
     text: str
-    place: int
+    offset: int
 
 
 @lru_cache(maxsize=512)
@@ -80,23 +80,23 @@ def _all_of(parts: list[Predicate]) -> Predicate:
     return lambda record: all(part(record) for part in parts)
 
 
-def _error(text: str, place: int, problem: str) -> BadRequest:
+def _error(text: str, offset: int, problem: str) -> BadRequest:
     """Creates an error with line, column and offset, counted as in Consul."""
-    line = text.count("\n", 0, place) + 1
-    column = place - (text.rfind("\n", 0, place) + 1) + 1
-    return BadRequest(f"Failed to create boolean expression evaluator: {line}:{column} ({place}): {problem}", field="filter")
+    line = text.count("\n", 0, offset) + 1
+    column = offset - (text.rfind("\n", 0, offset) + 1) + 1
+    return BadRequest(f"Failed to create boolean expression evaluator: {line}:{column} ({offset}): {problem}", field="filter")
 
 
 def _tokens(text: str) -> list[Token]:
-    tokens, place = [], 0
-    while place < len(text):
-        found = _TOKEN.match(text, place)
+    tokens, offset = [], 0
+    while offset < len(text):
+        found = _TOKEN.match(text, offset)
         if found is None:
-            raise _error(text, place, "unterminated string" if text[place] in '"`' else f'unexpected "{text[place]}"')
+            raise _error(text, offset, "unterminated string" if text[offset] in '"`' else f'unexpected "{text[offset]}"')
         assert found.lastgroup is not None
         if found.lastgroup != "space":
-            tokens.append(Token(found.lastgroup, found[0], place))
-        place = found.end()
+            tokens.append(Token(found.lastgroup, found[0], offset))
+        offset = found.end()
     return [*tokens, Token("end", "", len(text))]
 
 
@@ -159,9 +159,9 @@ class _Parser:
             return self._contains(self._selected(), value, negated)
         if first.kind != "word":
             raise self._error('expected "in" or "not in"')
-        place, self._next = self._next, self._tokens.index(first)
+        saved_next, self._next = self._next, self._tokens.index(first)
         selected = self._selected()
-        self._next = place
+        self._next = saved_next
         return self._test(selected, negated)
 
     def _test(self, selected: Selected, negated: bool) -> Predicate:
@@ -195,9 +195,9 @@ class _Parser:
         try:
             self._size_of_patterns += compile_pattern(pattern).size
         except PatternError as error:
-            raise _error(self._text, token.place, str(error)) from None
+            raise _error(self._text, token.offset, str(error)) from None
         if self._size_of_patterns > MAX_SIZE:
-            raise _error(self._text, token.place, "the patterns are too large")
+            raise _error(self._text, token.offset, "the patterns are too large")
         test = selected.predicate(lambda found: (found is not None and compile_pattern(pattern).is_found_in(found)) is not negated)
         return self._doubtful(test)
 
@@ -229,7 +229,7 @@ class _Parser:
                 return _TRUTHS[text]
             case FieldKind.NUMBER | FieldKind.TRUTH:
                 word = "a whole number" if selected.kind is FieldKind.NUMBER else "true or false"
-                raise _error(self._text, token.place, f'"{text}" is not {word}, which "{selected.name}" is')
+                raise _error(self._text, token.offset, f'"{text}" is not {word}, which "{selected.name}" is')
             case _:
                 raise self._mismatch(selected, operator, operator.text)
 
@@ -259,13 +259,13 @@ class _Parser:
         self._next += 1
         if token.kind == "word":
             end = self._path(self._next - 1)[1]
-            token = Token("word", self._text[token.place : end], token.place)
+            token = Token("word", self._text[token.offset : end], token.offset)
         return token
 
     def _path(self, start: int) -> tuple[list[str], int]:
         """Reads the selector at token ``start``. Returns its parts and its end position in the text."""
         first = self._tokens[start]
-        parts, end = [first.text], first.place + len(first.text)
+        parts, end = [first.text], first.offset + len(first.text)
         self._next = start + 1
         while self._peek.text in (".", "[") and self._peek.kind == "sign":
             if self._take("."):
@@ -283,7 +283,7 @@ class _Parser:
                 self._next += 1
                 token = self._peek
                 self._expect("]")
-            end = token.place + len(token.text)
+            end = token.offset + len(token.text)
         return parts, end
 
     def _selected(self) -> Selected:
@@ -293,7 +293,7 @@ class _Parser:
         parts, end = self._path(self._next)
         selected = select(self._schema, parts)
         if selected is None:
-            raise _error(self._text, token.place, f'Selector "{self._text[token.place : end]}" is not valid')
+            raise _error(self._text, token.offset, f'Selector "{self._text[token.offset : end]}" is not valid')
         return selected
 
     def _text_of(self, token: Token) -> str:
@@ -305,14 +305,14 @@ class _Parser:
         body = token.text[1:-1]
         rest = _ESCAPE.sub("", body)
         if "\\" in rest:
-            raise _error(self._text, token.place, "unknown escape in the string")
+            raise _error(self._text, token.offset, "unknown escape in the string")
         return _ESCAPE.sub(_unescape, decode_byte_escapes(body))
 
     def _error(self, problem: str) -> BadRequest:
-        return _error(self._text, self._peek.place, problem)
+        return _error(self._text, self._peek.offset, problem)
 
     def _mismatch(self, selected: Selected, token: Token, operator: str) -> BadRequest:
-        return _error(self._text, token.place, f'Invalid match operator "{operator}" for selector "{selected.name}"')
+        return _error(self._text, token.offset, f'Invalid match operator "{operator}" for selector "{selected.name}"')
 
 
 def _unescape(found: re.Match[str]) -> str:

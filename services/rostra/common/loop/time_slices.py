@@ -206,7 +206,7 @@ class _Lane:
         """Takes a part of this turn's slice, unless others wait for it or it is used up. Returns whether it did."""
         return not (self._waiting or self._woken) and self._take()
 
-    async def wait(self, place: int) -> None:
+    async def wait(self, rank: int) -> None:
         """Returns in a later turn, with a part of that turn's slice. The lowest rank goes first."""
         if not (self._waiting or self._woken):
             await asyncio.sleep(0)  # work that is alone in its lane need not queue
@@ -214,7 +214,7 @@ class _Lane:
                 return
         while True:
             turn = self._loop.create_future()
-            heappush(self._waiting, (place, next(_numbers), turn))
+            heappush(self._waiting, (rank, next(_numbers), turn))
             self._schedule()
             try:
                 await turn

@@ -2,7 +2,7 @@
 (docs/guides/operate/recovery.md, "Storage rollback"). No I/O.
 
 Cluster ID and index do not identify a state: after the storage was rolled back to an older copy of the log, different entries get the same
-indexes. A ``Place`` is therefore an index together with the *stamp* of its entry.
+indexes. A ``LogPosition`` is therefore an index together with the *stamp* of its entry.
 
 A hub knows the last position that its views may reflect, and sends it when it opens a stream. The server compares it with its ``Timeline``.
 A server that has not reached that position either lags, or has a log that was rolled back. A read barrier decides which, because the
@@ -22,7 +22,7 @@ MAX_STAMPS: Final = 65_536
 topics."""
 
 
-class Place(Struct, frozen=True):
+class LogPosition(Struct, frozen=True):
     """Identifies an entry of the log. ``stamp`` is its time in nanoseconds plus its term, so it never decreases along a log. A stamp of 0
     means unknown."""
 
@@ -53,57 +53,57 @@ class Timeline:
         """Records the stamp of the last applied entry, before the next one is applied."""
         self._stamps.append(stamp)
 
-    def nearest(self, index: int, last: Place) -> Place:
+    def nearest(self, index: int, last: LogPosition) -> LogPosition:
         """Returns the entry with this index, or else the closest one that is remembered."""
         back = min(last.index - index, len(self._stamps))
-        return Place(last.index - back, self._stamps[-back]) if back > 0 else last
+        return LogPosition(last.index - back, self._stamps[-back]) if back > 0 else last
 
-    def relation(self, place: Place, last: Place) -> Relation:
-        """Compares ``place`` with the log whose last applied entry is ``last``."""
-        if not place.index:
+    def relation(self, position: LogPosition, last: LogPosition) -> Relation:
+        """Compares ``position`` with the log whose last applied entry is ``last``."""
+        if not position.index:
             return Relation.SAME
-        if place.index > last.index:
-            return Relation.OTHER if 0 < place.stamp < last.stamp else Relation.AHEAD
-        known = self.nearest(place.index, last)
-        if known.index != place.index or not place.stamp:
-            return Relation.OTHER if known.stamp < place.stamp else Relation.UNKNOWN
-        return Relation.SAME if known.stamp == place.stamp else Relation.OTHER
+        if position.index > last.index:
+            return Relation.OTHER if 0 < position.stamp < last.stamp else Relation.AHEAD
+        known = self.nearest(position.index, last)
+        if known.index != position.index or not position.stamp:
+            return Relation.OTHER if known.stamp < position.stamp else Relation.UNKNOWN
+        return Relation.SAME if known.stamp == position.stamp else Relation.OTHER
 
 
 class History:
     """The hub's record of which log its views follow.
 
-    Two views with the same ``name`` and index show the same state. No view reflects an entry after ``place``. ``awaited`` is the index of
-    ``place`` until the current server has shown that it has reached it, and then 0.
+    Two views with the same ``name`` and index show the same state. No view reflects an entry after ``position``. ``awaited`` is the index
+    of ``position`` until the current server has shown that it has reached it, and then 0.
     """
 
     def __init__(self) -> None:
         self.name = ""
-        self.place = Place()
+        self.position = LogPosition()
         self.awaited = 0
         self._count = 0
         self._former_index = 0
 
-    def begin(self, place: Place) -> None:
+    def begin(self, position: LogPosition) -> None:
         """Switches to a different log. The new name makes each view accept its next snapshot, whatever its index."""
         self._count += 1
-        self._former_index = max(self._former_index, self.place.index)
-        self.name, self.place = f"history {self._count}", place
+        self._former_index = max(self._former_index, self.position.index)
+        self.name, self.position = f"history {self._count}", position
 
     def is_former(self, index: int) -> bool:
         """Whether an earlier log had reached this index, and the current one has not."""
-        return self.place.index < index <= self._former_index
+        return self.position.index < index <= self._former_index
 
     def opened(self) -> None:
         """Notes that a new stream was opened, whose server has yet to confirm the position."""
-        self.awaited = self.place.index
+        self.awaited = self.position.index
 
-    def reached(self, place: Place) -> None:
+    def reached(self, position: LogPosition) -> None:
         """Records the server's position. Call it before applying the messages that reflect that position."""
-        if place.index >= self.awaited:
+        if position.index >= self.awaited:
             self.awaited = 0
-        if place.index > self.place.index or (place.index == self.place.index and place.stamp):
-            self.place = place
+        if position.index > self.position.index or (position.index == self.position.index and position.stamp):
+            self.position = position
 
     def is_lost(self, barrier_index: int) -> bool:
         """Whether the response to a barrier on this stream proves that the log was rolled back."""

@@ -54,7 +54,7 @@ class Stamp(Struct, frozen=True, gc=False):
 
 
 class PastChange(Struct, frozen=True, gc=False):
-    """A change of a key, with the key's record before the change. ``key`` is the sort key from ``place_of``. ``is_first`` is true if the
+    """A change of a key, with the key's record before the change. ``key`` is the sort key from ``sort_key_of``. ``is_first`` is true if the
     versions before it have been dropped."""
 
     key: bytes
@@ -70,17 +70,17 @@ def escaped(prefix: bytes) -> bytes:
     return prefix.replace(b"\0", b"\0\1")
 
 
-def place_of(key: bytes, number: int) -> bytes:
+def sort_key_of(key: bytes, number: int) -> bytes:
     """Returns the sort key of a change: bytes that sort by key, and then by sequence number."""
     return escaped(key) + b"\0\0" + number.to_bytes(NUMBER_BYTES)
 
 
-def key_at(place: bytes) -> bytes:
-    return place[: -NUMBER_BYTES - 2].replace(b"\0\1", b"\0")
+def key_at(sort_key: bytes) -> bytes:
+    return sort_key[: -NUMBER_BYTES - 2].replace(b"\0\1", b"\0")
 
 
-def number_at(place: bytes) -> int:
-    return int.from_bytes(place[-NUMBER_BYTES:])
+def number_at(sort_key: bytes) -> int:
+    return int.from_bytes(sort_key[-NUMBER_BYTES:])
 
 
 def check_history_change(change: HistoryChange) -> None:

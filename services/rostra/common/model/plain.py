@@ -61,7 +61,7 @@ def plain_address(text: str) -> tuple[str, int]:
     return (host, port) if is_host and port <= _MAX_PORT else (text, 0)
 
 
-def place_of(instance: ServiceInstance) -> tuple[str, int]:
+def endpoint_of(instance: ServiceInstance) -> tuple[str, int]:
     """Returns the host and port at which clients reach the instance. If the service has no port, a port in its address applies."""
     service = instance.service
     host, port = plain_address(service.address)

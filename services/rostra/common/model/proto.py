@@ -135,9 +135,9 @@ def _fill_service(message: catalog_pb2.Service, service: Service) -> None:
         message.tags.extend(service.tags)
     if service.address:
         message.address = service.address
-    for tag, place in service.tagged_addresses.items():
+    for tag, address in service.tagged_addresses.items():
         tagged = message.tagged_addresses[tag]
-        tagged.address, tagged.port = place.address, place.port
+        tagged.address, tagged.port = address.address, address.port
     for name, value in service.meta.items():
         message.meta[name] = value
     if service.port:
@@ -172,7 +172,7 @@ def service_from_proto(message: catalog_pb2.Service) -> Service:
         kind=message.kind,
         tags=_tags(message.tags[:]),
         address=message.address,
-        tagged_addresses={tag: ServiceAddress(place.address, place.port) for tag, place in addresses.items()}
+        tagged_addresses={tag: ServiceAddress(address.address, address.port) for tag, address in addresses.items()}
         if (addresses := message.tagged_addresses)
         else _EMPTY,
         meta={name: meta[name] for name in meta} if (meta := message.meta) else _EMPTY,

@@ -40,19 +40,19 @@ class _Name:
     def fill(self, text: str, field: str) -> str:
         """Replaces the expressions in a text. Raises ``BadRequest``."""
         filled: list[str] = []
-        place = 0
-        while (found := _PART.search(text, place)) is not None:
-            filled.append(text[place : found.start()])
-            place = found.end()
+        offset = 0
+        while (found := _PART.search(text, offset)) is not None:
+            filled.append(text[offset : found.start()])
+            offset = found.end()
             if found[0] == "$$":
                 filled.append("$")
                 continue
-            expression = _EXPRESSION.match(text, place)
+            expression = _EXPRESSION.match(text, offset)
             if expression is None or (expression[5] is None and expression[4] is None):
                 raise _error(f"Bad format '{text}' in {field}: parse error: syntax error")
             filled.append(self._value(expression, text, field))
-            place = expression.end()
-        result = "".join((*filled, text[place:]))
+            offset = expression.end()
+        result = "".join((*filled, text[offset:]))
         if len(result) > MAX_NAME_LENGTH:
             raise _error(f"{field} becomes too long for this name (limit: {MAX_NAME_LENGTH} characters)")
         return result

@@ -123,10 +123,10 @@ def check_node_id(node: Node) -> None:
     letters = node.id.encode()
     if len(letters) != UUID_LENGTH:
         raise BadRequest("Bad node ID: uuid string is wrong length", field="ID")
-    if any(letters[place] != ord("-") for place in _DASHES):
+    if any(letters[position] != ord("-") for position in _DASHES):
         raise BadRequest("Bad node ID: uuid is improperly formatted", field="ID")
-    for place, letter in enumerate(letters):
-        if place not in _DASHES and letter not in b"0123456789abcdefABCDEF":
+    for position, letter in enumerate(letters):
+        if position not in _DASHES and letter not in b"0123456789abcdefABCDEF":
             raise BadRequest(f"Bad node ID: encoding/hex: invalid byte: U+{letter:04X} {chr(letter)!r}", field="ID")
 
 
@@ -157,8 +157,8 @@ def _check_service(node: str, service: Service) -> None:
     if service.ports:
         _check_ports(service)
     check_locality(service.locality, "Service.Locality")
-    for tag, place in service.tagged_addresses.items():
-        _check_port(place.port, f"Service.TaggedAddresses[{tag}].Port")
+    for tag, address in service.tagged_addresses.items():
+        _check_port(address.port, f"Service.TaggedAddresses[{tag}].Port")
     check_service_meta(service.meta, f"failed inserting service: Invalid Service Meta for node {node} and serviceID {service.id}")
 
 

@@ -240,12 +240,12 @@ def remove_closed_socket(path: str) -> None:
         remove_stale_socket("socket", path)
 
 
-def refusal(listener: str, place: str, error: OSError) -> RostraError:
+def refusal(listener: str, address: str, error: OSError) -> RostraError:
     """Returns the error to raise for an address that cannot be bound."""
     reason = os.strerror(error.errno) if error.errno else str(error)
     kind = AddressTaken if error.errno == errno.EADDRINUSE else Unavailable
-    flag = _PORT_FLAGS.get(listener) if kind is AddressTaken and "/" not in place else None
-    return kind(f"{listener}: cannot listen on {place}: {reason}" + (f" ({flag} selects the port)" if flag else ""))
+    flag = _PORT_FLAGS.get(listener) if kind is AddressTaken and "/" not in address else None
+    return kind(f"{listener}: cannot listen on {address}: {reason}" + (f" ({flag} selects the port)" if flag else ""))
 
 
 def _identifier(what: str, name: str, look_up: Callable[[str], Any]) -> int:

@@ -37,10 +37,10 @@ def _covers(entry: str, host: str, port: int) -> bool:
     with suppress(ValueError):
         return ip_address(host) in ip_network(entry, strict=False)
     try:
-        place = urlsplit(f"//{entry}")
-        if place.port not in (None, port) or not place.hostname:
+        parsed = urlsplit(f"//{entry}")
+        if parsed.port not in (None, port) or not parsed.hostname:
             return False
     except ValueError:
         return False
-    domain = place.hostname.removeprefix("*")
+    domain = parsed.hostname.removeprefix("*")
     return entry == "*" or host == domain or host.endswith(domain if domain.startswith(".") else f".{domain}")

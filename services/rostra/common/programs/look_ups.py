@@ -117,9 +117,9 @@ def _command(text: str) -> LookUp:
 
 def _pairs(text: str) -> dict[str, str]:
     pairs: dict[str, str] = {}
-    place = 0
-    while place < len(text):
-        found = _PAIR.match(text, place)
+    offset = 0
+    while offset < len(text):
+        found = _PAIR.match(text, offset)
         if found is None:
             raise ValueError(f"pair {len(pairs) + 1} is not key=value; a value with spaces needs double quotes")
         if found[1] in pairs:
@@ -128,7 +128,7 @@ def _pairs(text: str) -> dict[str, str]:
             pairs[found[1]] = json.loads(found[2]) if found[2].startswith('"') else found[2]
         except ValueError:
             raise ValueError(f"pair {len(pairs) + 1} has an invalid escape; write \\\\ for a backslash") from None
-        place = found.end()
+        offset = found.end()
     return pairs
 
 

@@ -23,7 +23,7 @@ from rostra.common.model.authors import AGENT, encode_author
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import LARGE_LEVEL, EncodedCommand, check_size, encode_command
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.history import Place, Relation
+from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.identity import Identity
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.packed_instances import LAYOUT, unpack
@@ -74,11 +74,11 @@ class NumberedWrite(Struct, frozen=True):
 
 class WatchProgress(Struct, frozen=True):
     """A progress report for a Watch stream: once the stream has received ``sent`` messages, its topics are complete up to ``index``, and
-    its log position is ``place``."""
+    its log position is ``position``."""
 
     sent: int
     index: int
-    place: Place
+    position: LogPosition
 
 
 def prepare_write(command: Command, request_id: bytes) -> EncodedCommand:
@@ -105,10 +105,10 @@ class CatalogStreamClient:
         self._hello = make_hello(identity, role, datacenter=datacenter, access=access)
         self._is_own_datacenter = not datacenter
 
-    def watch(self, place: Place | None = None, *, receipts: bool = False, may_wait: bool = False) -> WatchStream:
+    def watch(self, position: LogPosition | None = None, *, receipts: bool = False, may_wait: bool = False) -> WatchStream:
         """Returns a Watch stream. Use it as an async context manager.
 
-        ``place`` is the last log position of earlier streams, which the server compares with its own log. With ``receipts``, the caller
+        ``position`` is the last log position of earlier streams, which the server compares with its own log. With ``receipts``, the caller
         promises to send a ``Receipt`` for each snapshot part that requests one. With ``may_wait``, a busy server may queue the stream.
         """
         watch_id = secrets.randbits(63) | 1
@@ -117,8 +117,8 @@ class CatalogStreamClient:
         )
         opening.datacenters = self._is_own_datacenter
         opening.packed_layout = LAYOUT
-        if place is not None:
-            opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=place.index, stamp=place.stamp))
+        if position is not None:
+            opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=position.index, stamp=position.stamp))
         return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_near else None)
 
     def write(self, watch_id: int = 0, on_progress: Callable[[WatchProgress], None] | None = None) -> WriteStream:
@@ -160,7 +160,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
     For a catalog in this process, ``reach`` resolves a barrier by a direct call; for other catalogs, ``get_barrier`` is None.
 
     ``relation`` says how the server's log relates to the log position in the opening request. No event received so far reflects a log entry
-    after ``place``. ``batches`` is whether the server accepts several requests in one message, and one-shot reads (``Subscribe.once``).
+    after ``position``. ``batches`` is whether the server accepts several requests in one message, and one-shot reads (``Subscribe.once``).
     """
 
     def __init__(self, method: Any, opening: catalog_stream_pb2.WatchRequest, watch_id: int, get_barrier: Any) -> None:
@@ -184,7 +184,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.tells_changes = False
         """Whether the server confirms cached responses (``Keep``), and sends a notice when they change."""
         self.relation = Relation.SAME
-        self.place = Place()
+        self.position = LogPosition()
         self.watches_tokens = False
         """Whether the server has dedicated messages for watching tokens. Otherwise each token is watched as a topic."""
         self.datacenters: Sequence[Datacenter] | None = None
@@ -248,9 +248,11 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
                 continue
             event = (None if self.watches_tokens else token_states_in_topic(message)) or await _watch_event(message)
             if message.HasField("place"):
-                self.place = Place(message.place.index, message.place.stamp)
-            elif not self.place.stamp:  # an older server
-                self.place = Place(max(self.place.index, message.delta.index, message.snapshot.index, message.contact.applied_index))
+                self.position = LogPosition(message.place.index, message.place.stamp)
+            elif not self.position.stamp:  # an older server
+                self.position = LogPosition(
+                    max(self.position.index, message.delta.index, message.snapshot.index, message.contact.applied_index)
+                )
             if isinstance(event, Contact):
                 self._take_datacenters(message)
             self.received += 1  # count only after decoding: until then, no view can have the content
@@ -302,7 +304,7 @@ class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream
         """Returns the next results, in any order."""
         message = await self.read()
         if self.on_progress is not None and (progress := message.results.progress).index:
-            self.on_progress(WatchProgress(progress.sent, progress.index, Place(progress.place.index, progress.place.stamp)))
+            self.on_progress(WatchProgress(progress.sent, progress.index, LogPosition(progress.place.index, progress.place.stamp)))
         return [
             WriteResult(
                 result.sequence,

@@ -105,7 +105,7 @@ class ConsensusClient:
         ``cluster_id`` is the state machine's cluster, if it has one. ``applied_index`` and ``applied_term`` identify the last entry that it
         has applied.
         """
-        place = consensus_pb2.AttachOpen(
+        opening = consensus_pb2.AttachOpen(
             cluster_id=cluster_id,
             applied_index=applied_index,
             applied_term=applied_term,
@@ -113,7 +113,7 @@ class ConsensusClient:
             command_level=command_level,
         )
         hello = consensus_pb2.AttachRequest(hello=self._hello(cluster_id))
-        return AttachStream(self._stub.Attach, hello, consensus_pb2.AttachRequest(open=place))
+        return AttachStream(self._stub.Attach, hello, consensus_pb2.AttachRequest(open=opening))
 
     async def watch_leadership(self, on_configuration: Callable[[Configuration], None] | None = None) -> AsyncIterator[Leadership]:
         """Yields the current leader, then each new one, until the caller stops or the server fails. ``on_configuration`` is called

@@ -31,20 +31,20 @@ def fragment_of(message: Message) -> bytes:
 
 def fragment_in_entry(data: bytes) -> bytes:
     """Returns the fragment of the value of a ``TopicEntry``, without encoding it again. ``data`` is the entry with its tag and length."""
-    _, place = _varint(data, 1)
-    if data[place] == FIRST_FIELD:
-        length, place = _varint(data, place + 1)
-        place += length
-    if data[place] == ENTRY_INDEX:
-        _, place = _varint(data, place + 1)
-    return b"%c%b" % (FIRST_FIELD, data[place + 1 :])
+    _, offset = _varint(data, 1)
+    if data[offset] == FIRST_FIELD:
+        length, offset = _varint(data, offset + 1)
+        offset += length
+    if data[offset] == ENTRY_INDEX:
+        _, offset = _varint(data, offset + 1)
+    return b"%c%b" % (FIRST_FIELD, data[offset + 1 :])
 
 
-def _varint(data: bytes, place: int) -> tuple[int, int]:
-    """Returns the number at ``place``, and the offset after it."""
+def _varint(data: bytes, offset: int) -> tuple[int, int]:
+    """Returns the number at ``offset``, and the offset after it."""
     number = shift = 0
-    while (byte := data[place]) >= CONTINUES:
+    while (byte := data[offset]) >= CONTINUES:
         number |= (byte - CONTINUES) << shift
         shift += 7
-        place += 1
-    return number | byte << shift, place + 1
+        offset += 1
+    return number | byte << shift, offset + 1

@@ -79,7 +79,7 @@ class Page:
     def _admits(self, key: PageKey, entry_bytes: int) -> bool:
         self._size += entry_bytes
         if self._paged and self._last is not None and self._size > self.page_bytes:
-            self.next = self._place(self._last)
+            self.next = self._cursor(self._last)
             return False
         if self._size > self._max_bytes - OTHER_FIELDS_BYTES:
             size = f"takes more than {self._max_bytes >> 20} MiB"
@@ -105,7 +105,7 @@ class Page:
             if message is not None and not self.add(field, key, message):
                 return
 
-    def _place(self, key: PageKey) -> str:
+    def _cursor(self, key: PageKey) -> str:
         """Returns the key itself as the cursor, because callers of the lists that had pages in version 0.4 pass a name or an ID."""
         assert isinstance(key, str)
         return key
@@ -144,7 +144,7 @@ class NamedPage(Page):
                 return key
         raise BadRequest('after must be "next" of a page of the same list', field="after")
 
-    def _place(self, key: PageKey) -> str:
+    def _cursor(self, key: PageKey) -> str:
         return msgspec.json.encode((self._name, (key,) if isinstance(key, str) else key)).decode()
 
 

@@ -114,10 +114,10 @@ class Statsd(Part):
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(PERIOD_S / 5):
-                family, place = await _look_up(address)
+                family, socket_address = await _look_up(address)
                 with socket.socket(family, socket.SOCK_DGRAM) as sender:
                     sender.setblocking(False)
-                    sender.connect(place)
+                    sender.connect(socket_address)
                     for datagram in _datagrams(lines):
                         await loop.sock_sendall(sender, datagram)
         except (OSError, UnicodeError) as error:
@@ -135,8 +135,8 @@ async def _look_up(address: str) -> tuple[int, str | tuple[object, ...]]:
         return socket.AF_UNIX, address.removeprefix(UNIX)
     host, _, port = address.rpartition(":")
     found = await asyncio.get_running_loop().getaddrinfo(host.strip("[]") or "127.0.0.1", int(port), type=socket.SOCK_DGRAM)
-    family, *_, place = min(found, key=lambda each: each[0] != socket.AF_INET)
-    return family, place
+    family, *_, socket_address = min(found, key=lambda each: each[0] != socket.AF_INET)
+    return family, socket_address
 
 
 def _dotted(*parts: str) -> str:

@@ -183,17 +183,17 @@ class _Reader:
 
     def _entry(self, depth: int, *, follows_secret: bool = False) -> tuple[str, Node]:
         key = self._advance()
-        name, place = key.value, self._place(key)
+        name, position = key.value, self._position(key)
         follows_secret |= self._near_secret
         self._near_secret |= SECRET_NAME.search(name) is not None
         if self._next.kind in ("name", "string"):  # a label: service "web" { ... }
             label, node = self._entry(self._deeper(depth))
-            return name, Node(Table(((label, node),)), *place)
+            return name, Node(Table(((label, node),)), *position)
         if self._next.text in ("=", ":") and self._next.kind == "mark":
             self._advance()
         elif self._next.text != "{":
             self._fail(f"expected = or {{ after {HIDDEN if follows_secret else name}")
-        return name, Node(self._value(depth), *place)
+        return name, Node(self._value(depth), *position)
 
     def _value(self, depth: int) -> Any:
         token = self._next
@@ -213,8 +213,8 @@ class _Reader:
     def _list(self, depth: int) -> list[Node]:
         items = []
         while self._next.text != "]":
-            place = self._place(self._next)
-            items.append(Node(self._value(depth), *place))
+            position = self._position(self._next)
+            items.append(Node(self._value(depth), *position))
             if self._next.text != "]":
                 self.take(",") if self._next.text == "," else self._fail("expected , or ]")
         self._advance()
@@ -286,7 +286,7 @@ class _Reader:
             return "expected a number: a value with a unit needs quotes"
         return _LOOKALIKES.get(rest[0], f"unexpected character {rest[0]!r}")
 
-    def _place(self, token: _Token) -> tuple[int, int]:
+    def _position(self, token: _Token) -> tuple[int, int]:
         """Returns line and column of a token. Counts from the last requested position, so that a large file is scanned only once."""
         offset, line, line_start = self._counted if self._counted[0] <= token.offset else (0, 1, 0)
         if line_count := self._text.count("\n", offset, token.offset):

@@ -43,7 +43,7 @@ class Unproven(Behind):
     Only a read with the ``has_last`` condition can prove it."""
 
 
-class Place(NamedTuple):
+class LastBatch(NamedTuple):
     """The last batch of the log: its first index, its nonce, and the first bytes of its value in etcd."""
 
     first: int
@@ -59,7 +59,7 @@ class Log:
         self._firsts: list[int] = []
         self._bytes_before: list[int] = []
         """For each batch of ``_firsts``, the value of ``_bytes`` before it was added."""
-        self.last: Place | None = None
+        self.last: LastBatch | None = None
         self.base_index = 0
         self.base_term: int | None = 0
         self.last_index = 0
@@ -108,7 +108,7 @@ class Log:
         self._entries += entries
         self._firsts.append(first)
         self._bytes_before.append(self._bytes)
-        self.last = Place(first, batch.nonce, value[: min(HEAD_BYTES, len(value) - 1)])
+        self.last = LastBatch(first, batch.nonce, value[: min(HEAD_BYTES, len(value) - 1)])
         self.last_index, self.last_term, self.last_time_ns = entries[-1].index, batch.term, batch.time_ns
         self.last_clock_ms = batch.clock_ms
         self._bytes += size_of(entries)

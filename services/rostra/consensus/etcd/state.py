@@ -13,7 +13,7 @@ from typing import Final, NoReturn
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import Member, PeerId, SnapshotMeta, Suffrage
 from rostra.consensus.etcd.keys import Batch, Cluster, Keys, Leader, Server, Snapshot, decode_batch, decode_record
-from rostra.consensus.etcd.log import PAGE, Behind, Log, Place, Unproven
+from rostra.consensus.etcd.log import PAGE, Behind, LastBatch, Log, Unproven
 from rostra.consensus.etcd.methods import transaction
 from rostra.errors import Conflict, Unsupported
 from rostra.etcd import wire_pb2
@@ -70,7 +70,7 @@ class State:
         """Whether this server may use the log. A new server must first verify that the log does not belong to another cluster."""
         self.gaps = 0
         """How often the local log was reset without proof that the new entries continue the old ones."""
-        self._asked_after: Place | None = None
+        self._asked_after: LastBatch | None = None
         """The end of the log at the last ``page_request``."""
         self._configuration: Configuration | None = None
 
@@ -232,9 +232,9 @@ class State:
                 "run the version that the other servers run"
             )
         if first > self.log.last_index and not self.log.take(first, batch, value):
-            self._lose_place()
+            self._raise_behind()
 
-    def _lose_place(self) -> NoReturn:
+    def _raise_behind(self) -> NoReturn:
         """Marks the log as out of date, and raises ``Behind``. The log can grow again only after a catch-up."""
         self.is_current = False
         raise Behind
@@ -263,7 +263,7 @@ class State:
         if kv.key == self.keys.snapshot:
             snapshot = decode_record(kv, Snapshot)
             if not self.log.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
-                self._lose_place()
+                self._raise_behind()
         self._take_small(kv)
 
     def _take_small(self, kv: wire_pb2.KeyValue) -> None:
@@ -271,7 +271,7 @@ class State:
         if kv.key == keys.cluster:
             cluster = decode_record(kv, Cluster)
             if self.cluster is not None and cluster.id != self.cluster.id:
-                self._lose_place()
+                self._raise_behind()
             self.cluster_changed(cluster, kv.mod_revision)
         elif kv.key == keys.leader:
             self.leader, self.leader_revision = decode_record(kv, Leader), kv.mod_revision
@@ -287,7 +287,7 @@ class State:
 
     def _drop_small(self, key: bytes) -> None:
         if key == self.keys.cluster:
-            self._lose_place()
+            self._raise_behind()
         elif key == self.keys.leader:
             self.leader = None
         elif key == self.keys.snapshot:

@@ -109,13 +109,13 @@ class Writer:
         ``leader`` builds the key's value for a term. Returns the term, or 0 if there is already a leader."""
         async with self._turn:
             nonce = secrets.token_bytes(NONCE_BYTES)
-            place = await self._commit(
+            position = await self._commit(
                 nonce,
                 lambda: no_op(self._log, nonce, self._log.last_term + 1, self._level, *self._clocks.for_no_op(nonce)),
                 lambda: True,
                 lambda batch: Election(leader(batch.term), lease),
             )
-            return 0 if place is None else place[1]
+            return 0 if position is None else position[1]
 
     async def state_date(self, term: int) -> None:
         """Appends a no-op entry that records the wall clock, as the leader of ``term``. Raises ``RostraError``."""
@@ -166,7 +166,7 @@ class Writer:
             return next_batch(self._log, nonce, commands, self._level, *self._clocks.for_commands(nonce))
 
         try:
-            place = await self._commit(nonce, make, is_wanted)
+            position = await self._commit(nonce, make, is_wanted)
         except TooLarge as error:
             if half := len(commands) // 2:
                 before = await self._outcomes(commands[:half], only_in_term, is_wanted)
@@ -175,11 +175,11 @@ class Writer:
             return [BadRequest(f"{error}: the write has {len(commands[0])} bytes; {advice}", field="value")]  # clients do not retry this
         except RostraError as error:
             return [error for _ in commands]
-        if place is None:
+        if position is None:
             return [UnknownOutcome("nobody waits for the outcome") for _ in commands]
         RAFT.observe("raft.commitTime", time.perf_counter() - began)
         RAFT.count("raft.apply", len(commands))
-        first, term = place
+        first, term = position
         return [Committed(index, term) for index in range(first, first + len(commands))]
 
     async def _commit(

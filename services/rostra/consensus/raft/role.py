@@ -278,6 +278,6 @@ def _open(directory: Path | None, node_id: str) -> tuple[Store, SnapshotStore]:
         store, snapshots = DiskStore(directory), FileSnapshots(directory / SNAPSHOTS)
     except StorageDamaged as error:
         raise refusal(directory, str(error)) from None
-    for place in (directory.parent / "raft" / FILE, directory / FILE):  # the first is Consul's location
-        recover_from_file(place, store, snapshots, node_id)
+    for path in (directory.parent / "raft" / FILE, directory / FILE):  # the first is Consul's location
+        recover_from_file(path, store, snapshots, node_id)
     return store, snapshots

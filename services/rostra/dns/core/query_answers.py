@@ -44,7 +44,7 @@ def _chosen(instance: InstanceRecords) -> InstanceRecords:
 
 def _order(found: FoundQuery) -> Distance:
     """Returns distances that keep the order of the query."""
-    places: dict[str, float] = {}
-    for place, instance in enumerate(found.instances):
-        places.setdefault(instance.node.name, place)
-    return lambda node: places.get(node, math.inf)
+    ranks: dict[str, float] = {}
+    for rank, instance in enumerate(found.instances):
+        ranks.setdefault(instance.node.name, rank)
+    return lambda node: ranks.get(node, math.inf)

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
 from rostra.common.model.conditions import Conditions
-from rostra.common.model.plain import place_of, plain_address
+from rostra.common.model.plain import endpoint_of, plain_address
 from rostra.common.model.topics import Entry
 from rostra.dns.core.choices import Choice
 from rostra.dns.core.names import datacenter_labels
@@ -147,7 +147,7 @@ class Zone:
         node, service, status = instance.node, instance.service, instance.status
         tagged = {} if service.address else node.tagged_addresses
         if service.tagged_addresses:
-            tagged = dict(tagged) | {tag: place.address for tag, place in service.tagged_addresses.items()}
+            tagged = dict(tagged) | {tag: tagged_address.address for tag, tagged_address in service.tagged_addresses.items()}
         addresses = _addresses(service.address or node.address, tagged, self.service_ttl_s(service.name))
         is_passing = status is HealthStatus.PASSING
         left_out = None if is_passing or self._usable.admits_status(status) else _WHY_LEFT_OUT[status]
@@ -171,7 +171,7 @@ class Zone:
             body = srv_body(target, port=port & 0xFFFF, weight=min(records.weight, 0xFFFF), ttl_s=ttl_s)
             return Choice(body, target, bodies, texts, records.weight, records.node)
 
-        return replace(records, srv=at(place_of(instance)[1]), ports={each.name.lower(): at(each.port) for each in ports})
+        return replace(records, srv=at(endpoint_of(instance)[1]), ports={each.name.lower(): at(each.port) for each in ports})
 
     def service_ttl_s(self, service: str) -> float:
         """Returns the TTL of a service: that of its exact name, else of the longest ``prefix*``, else of ``*``, else 0. Ignores case."""
@@ -198,7 +198,7 @@ class Zone:
         if not instance.service.address and name:
             records = self.node(node, ttl_s)
             return name, records.addresses.bodies, records.texts if self._settings.enable_additional_node_meta_txt else ()
-        address = parse_address(place_of(instance)[0])
+        address = parse_address(endpoint_of(instance)[0])
         assert address is not None, "neither a host name nor an address"
         return self.address_name(address), (address_body(address, ttl_s),), ()
 

@@ -100,10 +100,10 @@ class SerfMembers:
     def living_servers(self) -> list[Address]:
         return [each.address for each in self._records.values() if _is_server(each) and each.member.status is MemberStatus.ALIVE]
 
-    def is_at(self, place: Address, name: str) -> bool:
+    def is_at(self, address: Address, name: str) -> bool:
         """Whether the member with this name is at this address. With an empty name: whether any member is."""
         records = [self._records.get(name)] if name else self._records.values()
-        return any(record is not None and record.address.endpoint == place.endpoint for record in records)
+        return any(record is not None and record.address.endpoint == address.endpoint for record in records)
 
     def is_leaving_or_left(self, name: str) -> bool:
         record = self._records.get(name)

@@ -62,7 +62,7 @@ class Node(Struct, frozen=True):
     changed_at: float
 
 
-class Place(NamedTuple):
+class NamedAddress(NamedTuple):
     """Identifies one process by its name in the pool and its address."""
 
     name: str
@@ -153,8 +153,8 @@ class Membership:
         self._living_versions: Counter[Versions] = Counter()
         self._ring: list[str] = [local.name]
         self._suspicions: dict[str, Suspicion] = {}
-        self._claims: dict[Place, Alive] = {}
-        self._displaced_by: set[Place] = set()
+        self._claims: dict[NamedAddress, Alive] = {}
+        self._displaced_by: set[NamedAddress] = set()
         self._no_verdict_before = math.inf
         self._events: list[NodeEvent] = [NodeJoined(local)]
         self._keep(local)
@@ -177,7 +177,7 @@ class Membership:
         return self._ring
 
     @property
-    def claims(self) -> Mapping[Place, Alive]:
+    def claims(self) -> Mapping[NamedAddress, Alive]:
         """The last alive message of each claimant. The module ``namesakes`` decides when a claim is forgotten."""
         return self._claims
 
@@ -234,7 +234,7 @@ class Membership:
                 self._events.append(NodeJoined(heard))
             return
         if address != known.address and not self._may_move(known, message, now):
-            self._note_claim(Place(name, address), message)
+            self._note_claim(NamedAddress(name, address), message)
             self._events.append(NameClaimed(known, address))
             return
         if name == self._name:
@@ -321,8 +321,8 @@ class Membership:
                     Alive(incarnation=row.incarnation, node=row.name, ip=row.ip, port=row.port, meta=row.meta, versions=row.versions),
                     now,
                 )
-                if row.name == self._name and (place := Place(row.name, Address(row.ip, row.port))) in self._claims:
-                    self._displaced_by.add(place)
+                if row.name == self._name and (claimant := NamedAddress(row.name, Address(row.ip, row.port))) in self._claims:
+                    self._displaced_by.add(claimant)
             case RowState.LEFT:
                 self.on_dead(Dead(incarnation=row.incarnation, node=row.name, accuser=row.name), now)
             case RowState.DEAD | RowState.SUSPECT:
@@ -390,40 +390,40 @@ class Membership:
 
     # Claims
 
-    def reconsider(self, place: Place, now: float) -> None:
+    def reconsider(self, claimant: NamedAddress, now: float) -> None:
         """Gives a claimant the name if the rules permit it now."""
-        claim, known = self._claims.get(place), self._nodes.get(place.name)
-        if claim is None or place.name == self._name:
+        claim, known = self._claims.get(claimant), self._nodes.get(claimant.name)
+        if claim is None or claimant.name == self._name:
             return
         if self._may_move(known, claim, now) if known is not None else len(self._nodes) < limits.MEMBERS:
             self.on_alive(claim, now)
 
-    def grant(self, place: Place, now: float) -> None:
+    def grant(self, claimant: NamedAddress, now: float) -> None:
         """Gives a claimant the name unconditionally. The member that had the name becomes a claimant."""
-        claim, known = self._claims[place], self._nodes[place.name]
-        self._replace(known, place.address, claim, Versions.parse(claim.versions), now)
-        self._note_claim(Place(known.name, known.address), alive_message(known))
+        claim, known = self._claims[claimant], self._nodes[claimant.name]
+        self._replace(known, claimant.address, claim, Versions.parse(claim.versions), now)
+        self._note_claim(NamedAddress(known.name, known.address), alive_message(known))
 
-    def disown(self, place: Place) -> None:
+    def disown(self, claimant: NamedAddress) -> None:
         """Broadcasts that an earlier run of this member, at another address, is dead. A leave message would remove the node from the
         catalog."""
-        if (claim := self._claims.get(place)) is not None:
+        if (claim := self._claims.get(claimant)) is not None:
             self._broadcasts.add(encode_message(Dead(incarnation=claim.incarnation, node=self._name, accuser=str(self.local.address))))
-            self.drop_claim(place)
+            self.drop_claim(claimant)
 
-    def drop_claim(self, place: Place) -> None:
-        self._claims.pop(place, None)
-        self._displaced_by.discard(place)
+    def drop_claim(self, claimant: NamedAddress) -> None:
+        self._claims.pop(claimant, None)
+        self._displaced_by.discard(claimant)
 
-    def _note_claim(self, place: Place, message: Alive) -> None:
-        former = self._claims.get(place)
+    def _note_claim(self, claimant: NamedAddress, message: Alive) -> None:
+        former = self._claims.get(claimant)
         if former.incarnation <= message.incarnation if former is not None else len(self._claims) < CLAIMS_MAX:
-            self._claims[place] = message
+            self._claims[claimant] = message
 
     def _may_mean_claimant(self, known: Node, message: Dead) -> bool:
         """Whether a dead message may refer to a claimant instead of the known member; the message has no address. It then counts only as a
         suspicion, which a living member refutes."""
-        incarnations = [claim.incarnation for place, claim in self._claims.items() if place.name == known.name]
+        incarnations = [claim.incarnation for claimant, claim in self._claims.items() if claimant.name == known.name]
         is_its_leave = message.accuser == message.node and message.incarnation in incarnations
         return is_its_leave or (bool(incarnations) and message.incarnation > known.incarnation)
 
@@ -493,7 +493,7 @@ class Membership:
 
     def _becomes_alive(self, node: Node, message: Alive, *, overtakes: bool = True) -> None:
         if self._claims:
-            self.drop_claim(Place(node.name, node.address))
+            self.drop_claim(NamedAddress(node.name, node.address))
         self._suspicions.pop(node.name, None)
         self._keep(node)
         self._broadcasts.add(encode_message(message), node.name if overtakes else None)

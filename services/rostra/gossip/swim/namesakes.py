@@ -19,7 +19,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.gossip.swim.membership import CLAIMS_MAX, Membership, Node, NodeState, Place, alive_message
+from rostra.gossip.swim.membership import CLAIMS_MAX, Membership, NamedAddress, Node, NodeState, alive_message
 from rostra.gossip.swim.probe import Send
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.messages import Ack, Alive, Ping
@@ -36,8 +36,8 @@ _FIRST_SEQUENCE: Final = 2**31
 class Namesake(Struct, frozen=True):
     """A name conflict: ``holder`` and ``rival`` are both running and stand for one node. If ``lasts`` is False, the conflict is over."""
 
-    holder: Place
-    rival: Place
+    holder: NamedAddress
+    rival: NamedAddress
     lasts: bool
 
 
@@ -65,10 +65,10 @@ class Namesakes:
         self._membership = membership
         self._interval_s = interval_s
         self._servers = servers
-        self._relatives: set[Place] = set()
+        self._relatives: set[NamedAddress] = set()
         """Members that have another name in the pool, but would be this node in the catalog."""
-        self._watches: dict[Place, _Watch] = {}
-        self._by_sequence: dict[int, Place] = {}
+        self._watches: dict[NamedAddress, _Watch] = {}
+        self._by_sequence: dict[int, NamedAddress] = {}
         self._numbers = itertools.count(0, 2)
         self._round_at = 0.0
         self._events: list[Namesake] = []
@@ -84,7 +84,7 @@ class Namesakes:
     def on_joined(self, node: Node) -> None:
         """Starts to watch a member that has another name in the pool, but would be this node in the catalog."""
         if len(self._relatives) < CLAIMS_MAX and self._is_relative(node):
-            self._relatives.add(Place(node.name, node.address))
+            self._relatives.add(NamedAddress(node.name, node.address))
 
     def _is_relative(self, node: Node) -> bool:
         local = self._membership.local
@@ -164,14 +164,14 @@ class Namesakes:
         metas += [claim.meta for claim in membership.claims.values() if node_id in claim.meta and claim.node != name]
         return any(same_id(former.meta, meta) for meta in metas)
 
-    def _leaves_to_servers(self, rival: Place, watch: _Watch) -> bool:
+    def _leaves_to_servers(self, rival: NamedAddress, watch: _Watch) -> bool:
         """Whether this member is a client that has watched another member's conflict for long enough. Only servers keep watching, because
         otherwise all members would eventually ping the rival."""
         local = self._membership.local
         is_long = watch.told is not None and watch.rounds > 4 * _SILENT_ROUNDS and watch.told.holder.name != local.name
         return is_long and local.address not in self._servers()
 
-    def _round(self, rival: Place) -> list[Send]:
+    def _round(self, rival: NamedAddress) -> list[Send]:
         local = self._membership.local
         watch = self._watches.get(rival)
         if watch is None:
@@ -201,9 +201,9 @@ class Namesakes:
         of it."""
         return [Send(address, (claim,)) for address in (other, *self._servers()) if address != self._membership.local.address]
 
-    def _living(self, name: str) -> Place | None:
+    def _living(self, name: str) -> NamedAddress | None:
         node = self._membership.nodes.get(name)
-        return None if node is None or node.state.is_gone else Place(name, node.address)
+        return None if node is None or node.state.is_gone else NamedAddress(name, node.address)
 
     def _tell(self, watch: _Watch, found: Namesake | None) -> None:
         if found != watch.told:
@@ -213,7 +213,7 @@ class Namesakes:
                 self._events.append(found)
             watch.told = found
 
-    def _ping(self, target: Place, sequence: int) -> Send:
+    def _ping(self, target: NamedAddress, sequence: int) -> Send:
         local = self._membership.local
         ping = Ping(sequence=sequence, node=target.name, source_ip=local.address.ip, source_port=local.address.port, source_node=local.name)
         return Send(target.address, (ping,))

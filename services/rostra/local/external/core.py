@@ -123,7 +123,7 @@ class ExternalState:
                 self.refuse(key, reason, now)
             elif key not in self._running:
                 self.left_out[key] = None
-        runs += self._fill_places()
+        runs += self._fill_slots()
         for key in found.keys() & self.left_out.keys():
             # The restart of one runner can overfill another. That must not take healthy instances out of DNS.
             status = HealthStatus.CRITICAL if found[key].status is HealthStatus.CRITICAL else HealthStatus.WARNING
@@ -177,7 +177,7 @@ class ExternalState:
         else:
             tracked.output_at = min(tracked.output_at, now if is_urgent else now + self._update_interval_s)
 
-    def _fill_places(self) -> list[tuple[str, Check | None]]:
+    def _fill_slots(self) -> list[tuple[str, Check | None]]:
         runs: list[tuple[str, Check | None]] = []
         while self.left_out and len(self._running) < self._max_checks:
             key = next(iter(self.left_out))

@@ -4,7 +4,7 @@
 ``pods``  Kubernetes: lists and watches; ``endpoints`` maps its Services and EndpointSlices to instances
 ``containers``  Docker and Podman: follows the engine's events
 ``container_surroundings``  queries the engine for related networks and containers; ``container_responses`` has the response types
-``container_instances``  maps a container to instances, with ``container_places`` (addresses), ``container_labels`` (Registrator) and
+``container_instances``  maps a container to instances, with ``container_endpoints`` (addresses), ``container_labels`` (Registrator) and
                          ``container_routes`` (Traefik)
 ``container_references``  chooses the Traefik provider that ``NAME@docker`` means
 ``container_clashes``  compares names and routes with those of all other containers in the catalog

@@ -15,8 +15,8 @@ from rostra.common.agent_api.rules import name_checks
 from rostra.common.model.catalog import Check, HealthStatus, Service
 from rostra.common.model.rules import check_service_meta
 from rostra.errors import BadRequest
+from rostra.local.sources.container_endpoints import MAX_INSTANCES, ContainerEndpoints, Rules
 from rostra.local.sources.container_labels import Port, Settings
-from rostra.local.sources.container_places import MAX_INSTANCES, Places, Rules
 from rostra.local.sources.container_responses import ALIVE, Container, Surroundings
 from rostra.local.sources.container_routes import Names, Routes, normal_name
 from rostra.local.sources.feed import Group, stated_check
@@ -82,16 +82,16 @@ class _Mapping:
         if not (self._id + self._guess + self._container.project).isprintable():
             raise BadRequest("its name has a control character")
         routes.link(self._names())
-        places = self._places(routes.labelled)
+        endpoints = self._endpoints(routes.labelled)
         if routes.is_undecided:  # these labels may add ports, but take none away
-            places.open |= self._places(()).open
-        routed = routes.choose_ports(places.lowest, places.open.keys() | places.unreachable.keys())
-        self._note_closed(places, routed)
-        found = self._of_ports(places, routed)
-        if not places.is_in_network:
+            endpoints.open |= self._endpoints(()).open
+        routed = routes.choose_ports(endpoints.lowest, endpoints.open.keys() | endpoints.unreachable.keys())
+        self._note_closed(endpoints, routed)
+        found = self._of_ports(endpoints, routed)
+        if not endpoints.is_in_network:
             routes.note_short_hosts()
         served = {port: each.name for port, (each, _) in found.items()}
-        tags = routes.tags(served, self._places(routes.labelled | routes.check_ports).open | places.open)
+        tags = routes.tags(served, self._endpoints(routes.labelled | routes.check_ports).open | endpoints.open)
         instances = [(replace(each, tags=(*each.tags, *tags.get(port, ()))), checks) for port, (each, checks) in found.items()]
         if None in tags:
             instances.append((Service(f"{self._id}:labels", f"{self._name}-labels", tags=tuple(tags[None])), []))
@@ -104,36 +104,36 @@ class _Mapping:
         chosen = next(filter(None, (self._settings.only_for(port, "NAME") for port in (0, *sorted(self._settings.ports)))), "")
         return Names(chosen or self._guess, in_docker, is_chosen=bool(chosen), has_tagged_routes=self._settings.has_routes)
 
-    def _places(self, routed: Collection[Port]) -> Places:
-        return Places(self._container, self._around, self._rules, routed, self._settings.ports)
+    def _endpoints(self, routed: Collection[Port]) -> ContainerEndpoints:
+        return ContainerEndpoints(self._container, self._around, self._rules, routed, self._settings.ports)
 
-    def _note_closed(self, places: Places, routed: set[Port]) -> None:
+    def _note_closed(self, endpoints: ContainerEndpoints, routed: set[Port]) -> None:
         """Adds problems for ports that clients cannot reach. A closed port is assumed to be intended, unless a label needs it or no other
         port is open."""
         settings = self._settings
         if not self._routes.serves_nothing:
-            self.problems += [places.why_closed(number) for number, _ in sorted(routed - places.open.keys())]
-        for number in sorted(settings.ports - {number for number, _ in places.open}):
+            self.problems += [endpoints.why_closed(number) for number, _ in sorted(routed - endpoints.open.keys())]
+        for number in sorted(settings.ports - {number for number, _ in endpoints.open}):
             if not settings.get(number, "IGNORE"):
-                self.problems.append(f"{settings.first_key(number)}: {places.why_closed(number)}")
-        is_expected = settings.is_deliberate or self._routes.is_enabled or places.has_bindings
-        if settings.has_name and is_expected and not places.open and not self.problems:
-            self.problems.append(places.why_closed())
+                self.problems.append(f"{settings.first_key(number)}: {endpoints.why_closed(number)}")
+        is_expected = settings.is_deliberate or self._routes.is_enabled or endpoints.has_bindings
+        if settings.has_name and is_expected and not endpoints.open and not self.problems:
+            self.problems.append(endpoints.why_closed())
 
-    def _of_ports(self, places: Places, routed: set[Port]) -> dict[Port, _Instance]:
+    def _of_ports(self, endpoints: ContainerEndpoints, routed: set[Port]) -> dict[Port, _Instance]:
         """Chooses the ports to register, and returns the instance for each."""
-        counted = (self._places(()) if self._routes.is_undecided else places).counted
+        counted = (self._endpoints(()) if self._routes.is_undecided else endpoints).counted
         if not self._wants_all_ports:
             lowest = sorted(counted, key=lambda port: (port[1] != "tcp", port))[:1]
             counted = counted & self._routes.labelled if self._routes.labelled else set(lowest)
-        named = {port for port in places.open if port[0] in self._settings.ports}
-        ports = set(places.open) if self._wants_all_ports else (counted | routed | named) & places.open.keys()
+        named = {port for port in endpoints.open if port[0] in self._settings.ports}
+        ports = set(endpoints.open) if self._wants_all_ports else (counted | routed | named) & endpoints.open.keys()
         found: dict[Port, _Instance] = {}
         # The first port gets a shared SERVICE_ID. A port that does not change the others' names must not take their ID either.
-        for port in sorted(self._kept(ports, routed | named), key=lambda port: (port not in counted, port in places.unreachable)):
+        for port in sorted(self._kept(ports, routed | named), key=lambda port: (port not in counted, port in endpoints.unreachable)):
             has_suffix = len(counted if port in counted else counted | ports) > 1
             try:
-                found[port] = self._instance(port, places.open[port], {each.id for each, _ in found.values()}, has_suffix=has_suffix)
+                found[port] = self._instance(port, endpoints.open[port], {each.id for each, _ in found.values()}, has_suffix=has_suffix)
             except BadRequest as error:
                 self.problems.append(str(error))
         return dict(sorted(found.items()))
@@ -145,7 +145,7 @@ class _Mapping:
             kept = [port for port in kept if port in named or not {(port[0] - 1, port[1]), (port[0] + 1, port[1])} & ports]
         return kept[:MAX_INSTANCES]
 
-    def _instance(self, port: Port, place: tuple[str, int], taken: Collection[str], *, has_suffix: bool) -> _Instance:
+    def _instance(self, port: Port, endpoint: tuple[str, int], taken: Collection[str], *, has_suffix: bool) -> _Instance:
         settings, project = self._settings, self._container.project
         number, protocol = port
         other = [] if protocol == "tcp" else [protocol]
@@ -161,9 +161,9 @@ class _Mapping:
             meta["compose-project"] = project
         if not settings.get(number, "NAME"):
             tags.append(GUESSED + project)
-        checks = settings.checks(port, *place)
+        checks = settings.checks(port, *endpoint)
         check_service_meta(meta, f"port {number}")
-        service = Service(service_id, name, tags=tuple(tags), address=place[0], port=place[1], meta=meta)
+        service = Service(service_id, name, tags=tuple(tags), address=endpoint[0], port=endpoint[1], meta=meta)
         return service, name_checks(service, checks)
 
 

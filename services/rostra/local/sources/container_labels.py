@@ -81,7 +81,7 @@ class Settings:
         """Whether they are clearly meant for registration. Many images set ``SERVICE_NAME`` for themselves."""
 
     def check(self) -> None:
-        texts = {_key(*place): value for place, value in self._values.items()}
+        texts = {_key(*setting): value for setting, value in self._values.items()}
         for port, name in self._values:
             if name == "TAGS":  # white space around a tag is dropped, but counts for the size
                 texts[_key(port, name)] = ",".join(self.tags(port)).ljust(len(self.get(port, name)))
@@ -109,15 +109,15 @@ class Settings:
         """Yields a warning if a variable sets a TTL check while a label sets another check. The variable probably comes from the image, and
         the check would get no heartbeat."""
         for port, _ in served:
-            ttl = self._place(port, "CHECK_TTL")
+            ttl = self._effective_setting(port, "CHECK_TTL")
             if not self._values.get(ttl) or ttl in self._labelled:
                 continue
             for name in sorted(_PROBES):
-                if self._is_set(port, name) and (probe := self._place(port, name)) in self._labelled:
+                if self._is_set(port, name) and (probe := self._effective_setting(port, name)) in self._labelled:
                     both = f"it has both the label {_key(*probe)} and the variable {_key(*ttl)}, which needs heartbeats"
                     yield f"{both}: set the label {_key(*ttl)}, empty for none"
 
-    def _place(self, port: int, name: str) -> tuple[int, str]:
+    def _effective_setting(self, port: int, name: str) -> tuple[int, str]:
         return port if (port, name) in self._values else 0, name
 
     def first_key(self, port: int) -> str:
@@ -138,7 +138,7 @@ class Settings:
 
     def checks(self, inner: Port, address: str, outer: int) -> list[Check]:
         """Returns the checks of one instance. They can reach only its own address and port, also after a redirect."""
-        port, place = inner[0], host_port(address, outer)
+        port, target = inner[0], host_port(address, outer)
         self._refuse_other_checks(port)
         run = CheckDefinition(
             interval_s=self._seconds(port, "CHECK_INTERVAL") or INTERVAL_S,
@@ -152,11 +152,11 @@ class Settings:
                     raise self._wrong(port, name, "expected a path that begins with /")
                 if not re.fullmatch(r"[A-Za-z]*", method := self.get(port, f"{name}_METHOD")):
                     raise self._wrong(port, f"{name}_METHOD", "expected a method such as HEAD")
-                found.append(replace(run, http=f"{scheme}://{place}{path}", method=method, disable_redirects=True))
+                found.append(replace(run, http=f"{scheme}://{target}{path}", method=method, disable_redirects=True))
         if self._is_set(port, "CHECK_TCP"):
-            found.append(replace(run, tcp=place))
+            found.append(replace(run, tcp=target))
         if self._is_set(port, "CHECK_GRPC"):
-            found.append(replace(run, grpc=place, grpc_use_tls=self._is_set(port, "CHECK_GRPC_USE_TLS")))
+            found.append(replace(run, grpc=target, grpc_use_tls=self._is_set(port, "CHECK_GRPC_USE_TLS")))
         if inner[1] != "tcp":
             found = []
         if ttl_s := self._seconds(port, "CHECK_TTL"):
@@ -190,7 +190,7 @@ class Settings:
                 raise BadRequest(f"{_key(each, name)} is no known setting of a check")
 
     def _wrong(self, port: int, name: str, reason: str) -> BadRequest:
-        return BadRequest(f"{_key(*self._place(port, name))}: {reason}")
+        return BadRequest(f"{_key(*self._effective_setting(port, name))}: {reason}")
 
 
 def _key(port: int, name: str) -> str:

@@ -171,9 +171,9 @@ class Routes:
                         f"{item.key(field)}: only its own network knows {found[1]}. Use a fully qualified name or an address"
                     )
 
-    def tags(self, served: Mapping[Port, str], places: Mapping[Port, tuple[str, int]]) -> dict[Port | None, list[str]]:
-        """Returns the tags for the instance of each inner port. ``served`` has the names of these instances, and ``places`` the addresses
-        and ports at which clients reach them. The key None has the tags that no instance can carry."""
+    def tags(self, served: Mapping[Port, str], endpoints: Mapping[Port, tuple[str, int]]) -> dict[Port | None, list[str]]:
+        """Returns the tags for the instance of each inner port. ``served`` has the names of these instances, and ``endpoints`` the
+        addresses and ports at which clients reach them. The key None has the tags that no instance can carry."""
         if not self._items or (self._names.has_tagged_routes and not self._all("services")):
             ports = sorted(served, key=lambda port: (port[1] != "tcp", port))
             if ports and self.is_enabled and not self._names.has_tagged_routes:
@@ -191,7 +191,7 @@ class Routes:
             elif service.port in served:
                 shares.setdefault(service.port, []).append(item)
                 if item is service:
-                    self._publish(service, service.port, places)
+                    self._publish(service, service.port, endpoints)
         for protocol in sorted({each.protocol for each in loose}):
             carriers = [port for port, items in shares.items() if any(each.protocol == protocol for each in items)]
             for port in carriers or [None]:
@@ -253,15 +253,15 @@ class Routes:
                 router.put("service", first)
                 router.name += RENAMED if is_relinked or is_translated else ""
 
-    def _publish(self, service: _Item, inner: Port, places: Mapping[Port, tuple[str, int]]) -> None:
+    def _publish(self, service: _Item, inner: Port, endpoints: Mapping[Port, tuple[str, int]]) -> None:
         """Replaces a service's inner ports by those that clients can reach. Replicas must have equal settings, so the instance's own port
         is omitted where possible."""
-        address, outer = places[inner]
+        address, outer = endpoints[inner]
         checked = service.port_in(_CHECK_PORT)
         if checked == inner and outer != inner[0]:
             del service.fields[_CHECK_PORT]
-        elif checked and checked in places and places[checked][0] == address:
-            service.put(_CHECK_PORT, str(places[checked][1]))
+        elif checked and checked in endpoints and endpoints[checked][0] == address:
+            service.put(_CHECK_PORT, str(endpoints[checked][1]))
         elif checked and checked[0]:
             self.problems.append(f"Traefik does not check it: publish port {checked[0]} of {service.key(_CHECK_PORT)}")
             service.fields = {field: each for field, each in service.fields.items() if not field.startswith(_CHECK)}

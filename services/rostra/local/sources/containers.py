@@ -25,8 +25,8 @@ from rostra.local.checks.dialing import DialError, reason
 from rostra.local.checks.docker_engine import DockerEngine, Lines
 from rostra.local.records import STATED
 from rostra.local.sources.container_clashes import Clashes
+from rostra.local.sources.container_endpoints import Rules
 from rostra.local.sources.container_instances import group_of
-from rostra.local.sources.container_places import Rules
 from rostra.local.sources.container_pools import Member, with_pools
 from rostra.local.sources.container_reach import closed_instances, has_address, with_closed, without_ports_of_machine
 from rostra.local.sources.container_references import defined_by, left_to_docker, needed_by

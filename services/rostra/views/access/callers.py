@@ -393,8 +393,8 @@ class Callers:
         if names := tuple(visible.values()):
             if names not in self._groups:
                 self._groups[names] = {}
-                for place in visible.items():
-                    self._holders.setdefault(place, {})[names] = self._groups[names]
+                for kind_and_set in visible.items():
+                    self._holders.setdefault(kind_and_set, {})[names] = self._groups[names]
             self._groups[names][secret] = None
 
     def _forget(self, secret: str) -> None:
@@ -416,10 +416,10 @@ class Callers:
             del self._groups[names][secret]
             if not self._groups[names]:
                 del self._groups[names]
-                for place in permissions.visible.items():
-                    del self._holders[place][names]
-                    if not self._holders[place]:
-                        del self._holders[place]
+                for kind_and_set in permissions.visible.items():
+                    del self._holders[kind_and_set][names]
+                    if not self._holders[kind_and_set]:
+                        del self._holders[kind_and_set]
         return permissions
 
 

@@ -162,7 +162,7 @@ class InstanceList:
 class _Part(Page):
     """A page without a cursor."""
 
-    def _place(self, key: object) -> str:
+    def _cursor(self, key: object) -> str:
         return "more"
 
 

@@ -242,9 +242,9 @@ class WatchDriver:
             self._progress[progress.sent] = progress
             return
         self.driver.heard(self._loop.time())
-        if stream.place.index < progress.place.index:
-            stream.place = progress.place
-            self.subscriptions.history.reached(stream.place)
+        if stream.position.index < progress.position.index:
+            stream.position = progress.position
+            self.subscriptions.history.reached(stream.position)
         self._answered(BarrierResponse(UNASKED, progress.index))
 
     async def live(self, subscription: TopicSubscription) -> None:
@@ -332,7 +332,7 @@ class WatchDriver:
 
     def new_stream(self, upstream: Upstream) -> WatchStream:
         client = self._connect(upstream)
-        return client.watch(self.subscriptions.history.place, receipts=True, may_wait=not client.is_near)
+        return client.watch(self.subscriptions.history.position, receipts=True, may_wait=not client.is_near)
 
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
         self.check_cluster(upstream, stream.cluster_id)
@@ -376,7 +376,7 @@ class WatchDriver:
 
     def _drop_views(self, address: str, *, was_put_back: bool) -> None:
         if was_put_back:
-            about = {"upstream": address, "seen_index": self.subscriptions.history.place.index}
+            about = {"upstream": address, "seen_index": self.subscriptions.history.position.index}
             log.warning("the log of the servers was put back: dropping all views and rights", extra=about)
         elif self.subscriptions.cluster_id:
             about = {"upstream": address, "was": self.subscriptions.cluster_id}
@@ -474,7 +474,7 @@ class WatchDriver:
     async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
             self.driver.heard(now := self._loop.time())
-            self.subscriptions.history.reached(stream.place)
+            self.subscriptions.history.reached(stream.position)
             if not self.subscriptions.history.awaited:
                 self._confirmations.heard_at = now
             if isinstance(event, Contact):

@@ -70,7 +70,7 @@ class Room:
         if self._refused and now < (refused := self._refused.get(hash(topic), (now, "", Busy)))[0]:
             raise refused[2](refused[1], retry_after_s=refused[0] - now)
 
-    def make_place(self) -> None:
+    def make_room(self) -> None:
         """Releases topics if there are too many. Call it before a topic is added."""
         if len(self._topics) >= self._trim_at:
             self._trim()

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import Place
+from rostra.common.model.history import LogPosition
 from rostra.common.model.topics import NAMED, Entry, Topic
 from rostra.errors import RostraError
 from rostra.views.one_shot_view import OneShotView
@@ -49,7 +49,7 @@ class TopicSubscription:
         "parts",
         "parts_size",
         "pins",
-        "place",
+        "position",
         "questions",
         "refusal",
         "refused",
@@ -98,7 +98,7 @@ class TopicSubscription:
         """The log index of the last change that a server has reported without its content."""
         self.merged_index = 0
         """The log index of the last delta that combined several changes."""
-        self.place: Place | None = None
+        self.position: LogPosition | None = None
         """The log position of the last snapshot or delta."""
         self.kept_at: float | None = None
         """When the cached response was last known to be current. None if there is none, or the view is loaded again."""

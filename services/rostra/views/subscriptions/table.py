@@ -22,7 +22,7 @@ from collections.abc import Callable, Container, Iterator
 from typing import Final
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import History, Place, Relation
+from rostra.common.model.history import History, LogPosition, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, TopicKind, for_older_server, weight
 from rostra.common.role_clients.messages import ALL_MARKS, Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, PermissionDenied, Resync, UnknownToken
@@ -176,10 +176,10 @@ class Subscriptions:
                 self._kept.share(found)
                 self._kept.put(found)
             return found.view
-        content = near.read(topic, self.token_of(topic, ()), self.history.place)
+        content = near.read(topic, self.token_of(topic, ()), self.history.position)
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
             return None
-        self.history.reached(near.place)
+        self.history.reached(near.position)
         if found is None:
             response = OneShotView(topic, self.history.name, content.index, content.entries, answer_size(content.entries))
             found = TopicSubscription(topic, now, response)
@@ -231,7 +231,7 @@ class Subscriptions:
         if cluster_id != self.cluster_id or relation is Relation.OTHER:
             self.forget()
         elif relation is Relation.UNKNOWN:
-            self.history.begin(self.history.place)
+            self.history.begin(self.history.position)
         elif relation is Relation.AHEAD and any(each.loaded and each.view.history != self.history.name for each in self._topics.values()):
             raise Resync("the server lags behind views that have to be loaded again")
         elif relation is Relation.AHEAD:
@@ -268,7 +268,7 @@ class Subscriptions:
     def forget(self) -> None:
         """Makes every view unreadable until its next snapshot, because the log that it came from was replaced. The entries stay until then,
         so that a reader that already has the view does not find it empty. The caller must close the stream, if there is one."""
-        self.history.begin(Place())
+        self.history.begin(LogPosition())
         self.changes += 1
         for subscription in self._topics.values():
             subscription.loaded = False
@@ -372,7 +372,7 @@ class Subscriptions:
         parts, size = subscription.parts or (), subscription.parts_size
         subscription.parts, subscription.parts_size, subscription.reloads_at = None, 0, None
         view.hides, subscription.loaded = last.hides, not last.once
-        subscription.place = Place(last.index, last.stamp)
+        subscription.position = LogPosition(last.index, last.stamp)
         if example is None:
             view.load(self.history.name, index, parts, size)
         else:
@@ -392,7 +392,7 @@ class Subscriptions:
             if each.parts is not None or (each.live_at is None and not each.offered):
                 raise Resync(f"a delta of {each.topic} came before its snapshot was whole")
             each.view.hides = delta.hides
-            each.place = Place(delta.index, delta.stamp)
+            each.position = LogPosition(delta.index, delta.stamp)
             if delta.is_merged:
                 each.merged_index = delta.index
         first, *others = receivers
@@ -467,7 +467,7 @@ class Subscriptions:
         """Returns the record of a topic. If the topic is not tracked yet, adds it, starting from its cached response if there is one."""
         subscription = self._topics.get(topic)
         if subscription is None:
-            self._room.make_place()
+            self._room.make_room()
             subscription = self._topics[topic] = self._kept.take(topic) or TopicSubscription(topic, now)
             subscription.version, subscription.refused = None, ()
             if subscription.view.history:

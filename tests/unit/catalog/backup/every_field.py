@@ -12,10 +12,10 @@ import msgspec
 
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.record_types import RECORDS
-from rostra.common.backup.records import PlacedService
+from rostra.common.backup.records import ServiceOnNode
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import Service
-from rostra.common.model.key_history import place_of
+from rostra.common.model.key_history import sort_key_of
 from rostra.common.model.keys import KeyValue
 
 from ..helpers import Book
@@ -31,7 +31,7 @@ GIVEN: Mapping[str, object] = {
     "Policy.id": POLICY_ID, "Policy.rules": 'operator = "read"', "Role.id": POLICY_ID, "Link.id": POLICY_ID, "Link.name": "",
     "Token.accessor_id": NODE_ID, "Token.expiration_time_ns": 2**62 + 1, "AuthMethod.config": '{"b": 1.0, "a": [100000000000000000000]}',
     "BindingRule.id": NODE_ID, "PreparedQuery.id": NODE_ID, "PreparedQuery.session": SESSION_ID, "QueryTemplate.type": "name_prefix_match",
-    "PastChange.key": place_of(b"k", 5), "PastChange.before": KeyValue(b"", b"old", 3, modify_index=4), "PastChange.create_index": 0,
+    "PastChange.key": sort_key_of(b"k", 5), "PastChange.before": KeyValue(b"", b"old", 3, modify_index=4), "PastChange.create_index": 0,
     "Stamp.author_kind": 3, "HistoryPrefix.keep": 7,
 }  # fmt: skip
 """The values that cannot be just any. A stored link has no name, and a past change stores only a part of the key."""
@@ -43,7 +43,7 @@ def every_field() -> CatalogState:
         book.state.skip(book.state.applied_index + 1, 1, 10**18)
     for row in RECORDS:
         record = _value(row.type, numbers)
-        row.put(book.state.store, *row.from_record(PlacedService("n", record) if row.type is Service else record))
+        row.put(book.state.store, *row.from_record(ServiceOnNode("n", record) if row.type is Service else record))
         book.state.store.commit()
     book.state.autopilot = _value(AutopilotConfiguration, numbers)
     return book.state

@@ -10,7 +10,7 @@ from rostra.catalog.store.record_types import RECORDS
 from rostra.common.backup.consul_fields import NAMES, _fields
 from rostra.common.backup.frames import CONTENT
 from rostra.common.backup.reader import SnapshotReader
-from rostra.common.backup.records import PlacedService
+from rostra.common.backup.records import ServiceOnNode
 from rostra.common.model.access import AuthMethod, Membership, Policy, SetAccess
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Locality
@@ -63,7 +63,7 @@ def test_both_formats_bring_back_every_field_of_every_type() -> None:
 def test_consuls_format_has_the_indexes_too() -> None:
     source = every_field()
     records = SnapshotReader().read([file_of(source, in_consuls_format=True)])
-    node, coordinate, *others = (each.service if isinstance(each, PlacedService) else each for each in records)
+    node, coordinate, *others = (each.service if isinstance(each, ServiceOnNode) else each for each in records)
     assert [replace(node, coordinate=coordinate.coordinate), *others] == without_tags(stored(source))
 
 

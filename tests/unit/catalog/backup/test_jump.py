@@ -60,9 +60,9 @@ async def test_records_missing_keys_and_lock_indexes_jump_and_a_snapshot_keeps_t
 
 async def test_a_watcher_from_before_the_jump_is_not_of_another_log():
     book = log_at(0)
-    before = book.state.place
+    before = book.state.position
     await restored(book, file_at(5000))
-    after = book.state.place
+    after = book.state.position
     book.ok(registration("b"))
     assert (book.state.relation(before), book.state.relation(after)) == (Relation.UNKNOWN, Relation.SAME)
 

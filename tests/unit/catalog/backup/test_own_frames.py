@@ -12,7 +12,7 @@ from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.consul_keys import KeyRun
 from rostra.common.backup.frames import LENGTH, to_frame
 from rostra.common.backup.reader import FRAMES_AT_ONCE, SnapshotReader
-from rostra.common.backup.records import PlacedService, Record
+from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model.catalog import Node, RestorePart, Service
 from rostra.common.model.keys import KeyValue
 
@@ -56,7 +56,7 @@ def test_an_invalid_frame_within_a_run_is_rejected(frame: bytes, problem: str) -
 
 
 def test_unknown_fields_do_not_reach_the_log() -> None:
-    service, reader = PlacedService("n", Service("web", "web")), SnapshotReader()
+    service, reader = ServiceOnNode("n", Service("web", "web")), SnapshotReader()
     frame = to_frame(service)
     frame.service.service.MergeFromString(b"\xf8\x7f\x01")  # field 2047
     file = file_with([encoded(Node("n", "10.0.0.1")), frame.SerializeToString()])

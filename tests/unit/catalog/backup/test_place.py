@@ -12,7 +12,7 @@ import pytest
 from rostra.catalog.backup import schedule
 from rostra.catalog.backup.destinations import DirectoryDestination, is_gone
 from rostra.catalog.backup.lost_cluster import Past, lost_backup
-from rostra.common.backup.places import Stored
+from rostra.common.backup.destinations import Stored
 from rostra.common.backup.schedule import OUTDATED
 from rostra.common.model.cluster_ids import as_renamed
 from rostra.common.telemetry import troubles

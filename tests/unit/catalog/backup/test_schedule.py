@@ -11,7 +11,7 @@ from prometheus_client import REGISTRY
 
 from rostra.catalog.backup.retention import DAY_S, newest_first, surplus
 from rostra.catalog.backup.sealing import sealing
-from rostra.common.backup.places import Stored
+from rostra.common.backup.destinations import Stored
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import BackupReport, report_in
 from rostra.common.backup.seal import new_key, private_keys, unseal

@@ -6,7 +6,7 @@ import pytest
 
 from rostra.client import Instance
 from rostra.common.model.catalog import Node, Service, ServiceInstance
-from rostra.common.model.plain import place_of, plain_address
+from rostra.common.model.plain import endpoint_of, plain_address
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_what_is_plain_or_means_nothing_plain_stays_as_it_is(text: str) -> None:
 )
 def test_agent_and_client_library_find_the_same_place(address: str, port: int, place: tuple[str, int]) -> None:
     node = "http://192.0.2.9:1"
-    assert place_of(ServiceInstance(Node("n", node), Service("web", "web", address=address, port=port), ())) == place
+    assert endpoint_of(ServiceInstance(Node("n", node), Service("web", "web", address=address, port=port), ())) == place
     service = {"Service": "web", "ID": "web", "Address": address, "Port": port, "Tags": None, "Meta": None}
     found = Instance.from_json({"Node": {"Node": "n", "Address": node}, "Service": service, "Checks": None})
     assert (found.address, found.port) == place

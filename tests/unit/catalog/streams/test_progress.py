@@ -69,7 +69,7 @@ async def test_a_lone_write_takes_no_message_but_itself_and_its_result(world: Wo
         async with asyncio.timeout(60):
             index = await hub.write(Transaction((op("set", b"key%d" % number),)))
         assert hub.shows(index)
-        assert hub._subscriptions.history.place == world.role.driver.state.place, "the next server must have the write too"
+        assert hub._subscriptions.history.position == world.role.driver.state.position, "the next server must have the write too"
     assert not events.seen
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from rostra.client import Check, Service
 from rostra.client.errors import BadSetting
-from rostra.client.serving.registration import Registration, places
+from rostra.client.serving.registration import Registration, tcp_addresses
 
 
 def registration(service: Any = "web", wait: float = 5.0, ttl: float = 10.0, client: Any = None) -> Registration:
@@ -49,20 +49,22 @@ def test_bad_input_names_its_field(arguments: dict[str, Any], field: str) -> Non
 )
 def test_address_and_port_are_those_of_the_server(names: list[Any], expected: tuple[str, int]) -> None:
     """An empty address means that of the node."""
-    service = registration().at(places(names))
+    service = registration().at(tcp_addresses(names))
     assert (service.address, service.port) == expected
 
 
 def test_what_the_program_says_comes_first() -> None:
     """The port outside of a container is another one than inside."""
-    service = registration(Service("web", port=30080, address="10.0.0.9", tags=["v2"])).at(places([("127.0.0.1", 80), ("127.0.0.1", 81)]))
+    service = registration(Service("web", port=30080, address="10.0.0.9", tags=["v2"])).at(
+        tcp_addresses([("127.0.0.1", 80), ("127.0.0.1", 81)])
+    )
     assert (service.address, service.port, service.tags) == ("10.0.0.9", 30080, ["v2"])
 
 
 @pytest.mark.parametrize(("names", "found"), [(["/run/web.sock"], "no TCP port"), ([("0.0.0.0", 80), ("0.0.0.0", 81)], "the ports 80, 81")])
 def test_a_port_that_is_not_clear_must_be_given(names: list[Any], found: str) -> None:
     with pytest.raises(BadSetting, match=f"^service.port: the process listens on {found}"):
-        registration().at(places(names))
+        registration().at(tcp_addresses(names))
 
 
 def test_each_process_has_an_id_that_no_other_one_ever_has() -> None:

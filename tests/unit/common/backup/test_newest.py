@@ -12,7 +12,7 @@ import pytest
 from msgspec import UNSET
 
 from rostra.common.backup.archive import ArchiveReader
-from rostra.common.backup.places import Bucket, Directory
+from rostra.common.backup.destinations import Bucket, Directory
 from rostra.common.backup.schedule import file_name
 from rostra.common.backup.seal import new_key
 from rostra.common.backup.sources import KEY_VARIABLE, Keys, list_backups, open_backup, open_stored

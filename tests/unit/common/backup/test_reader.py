@@ -15,7 +15,7 @@ from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.consul_fields import NAMES
 from rostra.common.backup.consul_keys import RUN_BYTES, KeyRun
 from rostra.common.backup.reader import SnapshotReader
-from rostra.common.backup.records import PlacedService, Record
+from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model.access import MANAGEMENT_POLICY, Bootstrap, Link, TemplatedPolicy
 from rostra.common.model.catalog import HealthStatus, Locality, Node, Service, ServicePort
 from rostra.common.model.keys import KeyValue
@@ -74,7 +74,7 @@ def test_the_documented_fields_of_newer_versions_are_read() -> None:
     )
     proxy = '{"Config":{"a":1},"DestinationServiceName":"db","Upstreams":[{}]}'
     ports = (ServicePort("http", 80, default=True),)
-    assert placed == PlacedService("n", Service("s", "s", port=80, ports=ports, locality=Locality("eu"), proxy=proxy, connect_native=True))
+    assert placed == ServiceOnNode("n", Service("s", "s", port=80, ports=ports, locality=Locality("eu"), proxy=proxy, connect_native=True))
     assert (token.templated_policies, report) == ((TemplatedPolicy("builtin/service", "web"),), [])
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue
-from rostra.gossip.swim.membership import Membership, Node, NodeState, Place, alive_message
+from rostra.gossip.swim.membership import Membership, NamedAddress, Node, NodeState, alive_message
 from rostra.gossip.swim.namesakes import Namesake, Namesakes
 from rostra.gossip.swim.probe import Send
 from rostra.gossip.swim.timing import LAN
@@ -55,7 +55,7 @@ def conflict(rival_id: str = "second") -> Bench:
     """Two processes respond as ``peer``. The holder has the node ID ``first``."""
     bench = Bench(node("peer", HOLDER, "first"), node("peer", RIVAL, rival_id))
     bench.run(5, HOLDER, RIVAL)
-    assert bench.namesakes.take_events() == [Namesake(Place("peer", HOLDER), Place("peer", RIVAL), lasts=True)]
+    assert bench.namesakes.take_events() == [Namesake(NamedAddress("peer", HOLDER), NamedAddress("peer", RIVAL), lasts=True)]
     return bench
 
 
@@ -98,7 +98,7 @@ def test_the_name_goes_to_the_preferred_node_id_and_then_to_the_preferred_host(
     bench = conflict(rival_id)
     bench.namesakes.prefer("peer", preferred_id, preferred_at.host, bench.now)
     assert bench.membership.nodes["peer"].address == winner
-    assert list(bench.membership.claims) == [Place("peer", loser)]
+    assert list(bench.membership.claims) == [NamedAddress("peer", loser)]
 
 
 def test_a_client_stops_watching_a_long_conflict_between_others() -> None:
@@ -120,7 +120,7 @@ def test_a_name_that_differs_only_in_case_is_a_conflict() -> None:
     bench = Bench(other)
     bench.namesakes.on_joined(other)
     bench.run(5, RIVAL)
-    assert bench.namesakes.take_events() == [Namesake(Place("me", HOME), Place("Me", RIVAL), lasts=True)]
+    assert bench.namesakes.take_events() == [Namesake(NamedAddress("me", HOME), NamedAddress("Me", RIVAL), lasts=True)]
 
 
 def test_a_member_that_receives_its_own_ping_declares_its_former_address_dead() -> None:

@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 
+from rostra.local.sources.container_endpoints import Rules
 from rostra.local.sources.container_instances import group_of
-from rostra.local.sources.container_places import Rules
 from rostra.local.sources.container_responses import Container, Surroundings
 from rostra.local.sources.feed import Group
 

@@ -13,7 +13,7 @@ import pytest
 from rostra.common.model.catalog import Service
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker_engine import DockerEngine
-from rostra.local.sources.container_places import Rules
+from rostra.local.sources.container_endpoints import Rules
 from rostra.local.sources.container_reach import closed_instances
 from rostra.local.sources.containers import AGAIN_S, INSPECT_S, LIST_S, PROBE_S, RECONNECT_S, Containers
 from rostra.local.sources.feed import Group

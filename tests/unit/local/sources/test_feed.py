@@ -20,7 +20,7 @@ from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.core import Definitions, LocalState
 from rostra.local.driver import LocalDriver
 from rostra.local.records import Registered
-from rostra.local.sources.container_places import Rules
+from rostra.local.sources.container_endpoints import Rules
 from rostra.local.sources.containers import Containers
 from rostra.local.sources.feed import AT_ONCE, PATIENCE_S, Feed, Group, Receiver, stated_check
 from rostra.local.storage import LocalStore

@@ -3,7 +3,7 @@
 import itertools
 
 from rostra.common.model.catalog import Node
-from rostra.common.model.history import Place, Relation
+from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.topics import NODES, Entry, Topic, TopicKind
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.views.reads.node_names import NodeNames
@@ -16,7 +16,7 @@ def test_the_list_denies_no_name_until_its_server_has_caught_up():
     subscriptions = Subscriptions(itertools.count(1), max_topics=8, idle_s=60.0)
     names = NodeNames(subscriptions, population=lambda: 0, idle_s=60.0)
     subscriptions.open("cluster")
-    subscriptions.history.reached(Place(50, 500))
+    subscriptions.history.reached(LogPosition(50, 500))
     nodes = subscriptions.get_or_add(NODES, 0.0)
     subscriptions.snapshot(SnapshotPart(nodes.number, 40, ()))
     assert names.list_for(MISSING, 0.0) is nodes
@@ -25,12 +25,12 @@ def test_the_list_denies_no_name_until_its_server_has_caught_up():
     assert names.list_for(MISSING, 0.0) is None
 
     subscriptions.open("cluster", Relation.AHEAD)
-    subscriptions.history.reached(Place(45, 450))
+    subscriptions.history.reached(LogPosition(45, 450))
     subscriptions.snapshot(SnapshotPart(nodes.number, 40, ()))
     assert nodes.live_at is not None
     assert names.list_for(MISSING, 0.0) is None
 
-    subscriptions.history.reached(Place(50, 500))
+    subscriptions.history.reached(LogPosition(50, 500))
     assert names.list_for(MISSING, 0.0) is nodes
 
 

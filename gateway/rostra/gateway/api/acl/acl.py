@@ -25,7 +25,7 @@ from rostra.gateway.api.acl.records import acl_record, expanded_record, replicat
 from rostra.gateway.api.acl.requests import AuthMethodBody, BindingRuleBody, BootstrapBody, PolicyBody, RoleBody, TokenBody
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, NO_PERMISSIONS
 from rostra.gateway.api.base.refusals import refused_as_in_consul
-from rostra.gateway.api.base.route import DEFAULT_PLACE, Handler, Route
+from rostra.gateway.api.base.route import TENANCY_CHECKS, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.http.bodies import Body
 from rostra.gateway.http.encoding import encode_json, join_list
@@ -63,7 +63,7 @@ class AclEndpoints(AclSubject):
     """The endpoints for ACL records. The catalog authorizes each request by its token."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, parameters=("dc",), checks=DEFAULT_PLACE)
+        route = partial(Route, parameters=("dc",), checks=TENANCY_CHECKS)
         return [
             route("PUT", "/v1/acl/bootstrap", "Creates the first management token.", self.bootstrap, NO_PERMISSIONS, body=BootstrapBody),
             route("GET", "/v1/acl/replication", "Shows the ACL replication status.", self.replication, NO_PERMISSIONS),
@@ -78,7 +78,7 @@ class AclEndpoints(AclSubject):
 
     def _routes_of(self, kind: AccessKind, name: str, write: Handler, body: type[Body], filters: Sequence[str] = ()) -> Sequence[Route]:
         """Returns the routes for one kind of record. ``name`` is the name of the path parameter that holds the ID."""
-        route = partial(Route, checks=DEFAULT_PLACE)
+        route = partial(Route, checks=TENANCY_CHECKS)
         what = kind.name.lower().replace("_", " ")
         one, several = f"{'an' if what.startswith('a') else 'a'} {what}", "policies" if what == "policy" else f"{what}s"
         path = f"/v1/acl/{what.replace(' ', '-')}"

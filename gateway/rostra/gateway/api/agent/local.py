@@ -20,7 +20,7 @@ from rostra.common.loop.time_slices import CHECK_EVERY, begin_request
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Service
 from rostra.errors import NO_TTL, Conflict, NotFound, NoTtl
 from rostra.gateway.api.base.permissions import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
-from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, UNKNOWN_NAME, Rated, Route
+from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.payloads import AgentCheckBody, AgentServiceBody, TtlBody
 from rostra.gateway.api.discovery.records import (
@@ -91,7 +91,7 @@ class LocalEndpoints(Subject):
         return msgspec.structs.replace(route, handle=handle, is_queued=is_queued, refusals={**route.refusals, **AT_REPLICA})
 
     def _routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=DEFAULT_PLACE, rated=Rated.NEVER)
+        route = partial(Route, checks=TENANCY_CHECKS, rated=Rated.NEVER)
         health = partial(route, parameters=("format",), verdicts=HEALTH_VERDICTS)
         check = partial(route, permissions=(WRITE_NODE, WRITE_SERVICE))  # for a check of the node, or of a service
         heartbeat = partial(check, refusals=UNKNOWN_NAME)

@@ -36,7 +36,7 @@ JSON_TYPE: Final = "application/json"
 TEXT_TYPE: Final = "text/plain"
 PAYLOAD_TYPE: Final = "application/octet-stream"
 ANSWERS_JSON: Final = (JSON_TYPE,)
-DEFAULT_PLACE: Final = (check_partition, check_namespace)
+TENANCY_CHECKS: Final = (check_partition, check_namespace)
 """The checks that refuse a partition or a namespace other than the default."""
 UNKNOWN_NAME: Final = {404: "The name in the path is unknown."}
 OLD_SERVERS: Final = {501: "The servers have an older version."}

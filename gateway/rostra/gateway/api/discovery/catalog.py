@@ -20,7 +20,7 @@ from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, TopicKind
 from rostra.errors import BadRequest, NoPath, RostraError
 from rostra.gateway.api.base.permissions import SEE_NODES, SEE_SERVICES, On, Right
 from rostra.gateway.api.base.remote_datacenters import no_path
-from rostra.gateway.api.base.route import DEFAULT_PLACE, Check, Rated, Route
+from rostra.gateway.api.base.route import TENANCY_CHECKS, Check, Rated, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery import lookups
 from rostra.gateway.api.discovery.fragments import Fragments
@@ -73,7 +73,7 @@ class CatalogRoutes(Subject):
         routes = [
             self.route("/v1/catalog/nodes", "Lists the nodes.", CatalogReads.nodes, (SEE_NODES,), meta_near, checks=(check_partition,)),
             Route("GET", "/v1/catalog/services", "Lists the services with their tags.", self.services, (SEE_SERVICES,),
-                  (*READ_PARAMETERS, "node-meta", "cached"), partial(self.read, CatalogReads.services_read), checks=DEFAULT_PLACE,
+                  (*READ_PARAMETERS, "node-meta", "cached"), partial(self.read, CatalogReads.services_read), checks=TENANCY_CHECKS,
                   rated=Rated.UNLESS_CACHED),
             self.route("/v1/catalog/service/{service}", "Lists the instances of a service.", CatalogReads.service,
                        (one_service, SEE_NODES), ("tag", *meta_near, "cached")),
@@ -98,7 +98,7 @@ class CatalogRoutes(Subject):
         prepare: Callable[[CatalogReads, Request], Read],
         permissions: Sequence[Right],
         parameters: Sequence[str] = (),
-        checks: Sequence[Check] = DEFAULT_PLACE,
+        checks: Sequence[Check] = TENANCY_CHECKS,
     ) -> Route:
         """Returns the route for a read that is served from views. ``prepare`` turns a request into that read."""
         handle, read = partial(self.handle, prepare), partial(self.read, prepare)

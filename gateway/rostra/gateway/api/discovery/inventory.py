@@ -18,7 +18,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.gateway.api.base.permissions import OPERATOR_READ, SEE_NODES, SEE_SERVICES
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
-from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Route
+from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
@@ -34,9 +34,9 @@ class InventoryReads(Subject):
         blocking = ("dc", "stale", "consistent", "index", "wait")
         return [
             Route("GET", "/v1/operator/usage", "Counts the nodes, services and instances.", self.usage, OPERATOR_READ,
-                  (*blocking, "global"), checks=DEFAULT_PLACE, refusals=OLD_SERVERS),
+                  (*blocking, "global"), checks=TENANCY_CHECKS, refusals=OLD_SERVERS),
             Route("GET", "/v1/internal/ui/services", "Lists the services with their nodes and the number of checks in each state.",
-                  self.services, (SEE_SERVICES, SEE_NODES), (*blocking, "filter"), checks=DEFAULT_PLACE, refusals=OLD_SERVERS),
+                  self.services, (SEE_SERVICES, SEE_NODES), (*blocking, "filter"), checks=TENANCY_CHECKS, refusals=OLD_SERVERS),
         ]  # fmt: skip
 
     async def usage(self, request: Request) -> HttpResponse:

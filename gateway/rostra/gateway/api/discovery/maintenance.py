@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from rostra.errors import Conflict, Timeout, Unavailable, UnknownOutcome, Unsupported
 from rostra.gateway.api.base.permissions import WRITE_NODE, WRITE_SERVICE
-from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Route
+from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, required_flag
@@ -26,7 +26,7 @@ class MaintenanceEndpoints(Subject):
         }
         return [
             Route("PUT", "/v1/catalog/maintenance/{node}", "Puts any node, or a service on it, into maintenance.", self.order,
-                  (WRITE_NODE,), ("dc", "enable", "reason", "service"), checks=DEFAULT_PLACE, needs_one_of=("enable",),
+                  (WRITE_NODE,), ("dc", "enable", "reason", "service"), checks=TENANCY_CHECKS, needs_one_of=("enable",),
                   permissions_if=(lambda request: "service" in request.parameters, (WRITE_SERVICE,)), refusals={**refusals, **OLD_SERVERS},
                   descriptions={"service": "The ID of one service. It needs service:write instead of node:write."}),
         ]  # fmt: skip

@@ -21,7 +21,7 @@ Count = Annotated[int, Meta(ge=0, le=2**31)]
 Duration: TypeAlias = str | int | float
 """Text with units, or a number of nanoseconds."""
 
-ONE_PLACE: Final = {
+TENANCY_FIELDS: Final = {
     "namespace": 'there is one namespace, "default"',
     "partition": 'there is one partition, "default"',
     "peername": "clusters are not peered",
@@ -100,7 +100,7 @@ class DefinitionBody(Body, forbid_unknown_fields=False):
 class CatalogCheckBody(Body):
     """A check in a catalog registration."""
 
-    unserved: ClassVar = ONE_PLACE | _NO_EXPOSED_PORT
+    unserved: ClassVar = TENANCY_FIELDS | _NO_EXPOSED_PORT
     ignored: ClassVar = _OF_INDEXES
     free_text: ClassVar = {"notes", "output"}
 
@@ -122,7 +122,7 @@ class CatalogCheckBody(Body):
 class CatalogServiceBody(Body):
     """A service in a catalog registration."""
 
-    unserved: ClassVar = ONE_PLACE
+    unserved: ClassVar = TENANCY_FIELDS
     ignored: ClassVar = _OF_INDEXES | {"contenthash", "datacenter"}
 
     kind: str = ""
@@ -147,7 +147,7 @@ class RegisterBody(Body):
     """``PUT /v1/catalog/register``."""
 
     aliases: ClassVar = {"meta": "nodemeta"}
-    unserved: ClassVar = ONE_PLACE
+    unserved: ClassVar = TENANCY_FIELDS
     ignored: ClassVar = _OF_INDEXES | _OF_REQUEST
 
     id: str = field(name="ID", default="")
@@ -167,7 +167,7 @@ class RegisterBody(Body):
 class DeregisterBody(Body):
     """``PUT /v1/catalog/deregister``."""
 
-    unserved: ClassVar = ONE_PLACE
+    unserved: ClassVar = TENANCY_FIELDS
     ignored: ClassVar = _OF_REQUEST
 
     node: str = ""
@@ -182,7 +182,7 @@ class DeregisterBody(Body):
 class AgentCheckBody(Body):
     """A check for this agent to run: ``PUT /v1/agent/check/register``, and the checks of a service."""
 
-    unserved: ClassVar = ONE_PLACE | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
+    unserved: ClassVar = TENANCY_FIELDS | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
     ignored: ClassVar = _OF_INDEXES | {"node", "output", "servicename", "servicetags", "type"}
     free_text: ClassVar = {"notes"}
     wrappers: ClassVar = {"check", "checks"}
@@ -250,7 +250,7 @@ class AgentServiceBody(Body):
 class TtlBody(Body):
     """``PUT /v1/agent/check/update/ID``."""
 
-    unserved: ClassVar = ONE_PLACE
+    unserved: ClassVar = TENANCY_FIELDS
     free_text: ClassVar = {"output"}
 
     status: str = ""

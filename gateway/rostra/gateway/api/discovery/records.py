@@ -405,7 +405,7 @@ def definition_record(definition: CheckDefinition) -> DefinitionRecord:
 
 
 def _addresses(addresses: Mapping[str, ServiceAddress]) -> dict[str, AddressRecord] | UnsetType:
-    return {tag: AddressRecord(place.address, place.port) for tag, place in addresses.items()} if addresses else UNSET
+    return {tag: AddressRecord(address.address, address.port) for tag, address in addresses.items()} if addresses else UNSET
 
 
 def _ports(service: Service) -> list[PortRecord] | UnsetType:

@@ -15,7 +15,7 @@ from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time, parse_time
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
-from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, Rated, Route
+from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, TENANCY_CHECKS, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.request import MAX_INDEX, Request
 from rostra.gateway.http.response import FILTERED, HttpError, HttpResponse
@@ -38,7 +38,7 @@ _DESCRIPTIONS: Final = {
 
 class HistoryEndpoints(Subject):
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=DEFAULT_PLACE, refusals=OLD_SERVERS, responses=ANSWERS_JSON)
+        route = partial(Route, checks=TENANCY_CHECKS, refusals=OLD_SERVERS, responses=ANSWERS_JSON)
         operator, reads = partial(route, rated=Rated.OPERATOR), ("dc", "stale", "consistent")
         return [
             route("GET", f"{KEYS}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,

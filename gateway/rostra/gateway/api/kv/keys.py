@@ -15,7 +15,7 @@ from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyOperation
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.gateway.api.base.permissions import READ, WRITE, On, Right
-from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, JSON_TYPE, PAYLOAD_TYPE, TEXT_TYPE, UNKNOWN_NAME, Route
+from rostra.gateway.api.base.route import ANSWERS_JSON, JSON_TYPE, PAYLOAD_TYPE, TENANCY_CHECKS, TEXT_TYPE, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv import watched
@@ -38,8 +38,8 @@ class KeyEndpoints(Subject):
         self._catalog = catalog
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=DEFAULT_PLACE, refusals=UNKNOWN_NAME)
-        write = partial(route, checks=(*DEFAULT_PLACE, check_read_parameters), responses=ANSWERS_JSON)
+        route = partial(Route, checks=TENANCY_CHECKS, refusals=UNKNOWN_NAME)
+        write = partial(route, checks=(*TENANCY_CHECKS, check_read_parameters), responses=ANSWERS_JSON)
         put = self._command(lambda request: (put_operation(request), request.parameters.get("dc")), self._written)
         delete = self._command(lambda request: (delete_operation(request), request.parameters.get("dc")), self._written)
         write_key = (Right(Resource.KEY, WRITE, On.PATH),)

@@ -23,7 +23,7 @@ from rostra.common.model.keys import (
     Transaction,
 )
 from rostra.common.text.base64_text import decode_base64
-from rostra.gateway.api.discovery.payloads import ONE_PLACE, CatalogCheckBody, CatalogServiceBody, LocalityBody
+from rostra.gateway.api.discovery.payloads import TENANCY_FIELDS, CatalogCheckBody, CatalogServiceBody, LocalityBody
 from rostra.gateway.api.discovery.registrations import catalog_check, catalog_service, locality, refuse_session_type
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import MAX_INDEX
@@ -40,7 +40,7 @@ V = TypeVar("V", bound=Enum)
 class KeyBody(Body):
     """An operation on a key. ``Value`` is in base64, or a list of its bytes."""
 
-    unserved: ClassVar = ONE_PLACE
+    unserved: ClassVar = TENANCY_FIELDS
 
     verb: str = ""
     key: str = ""
@@ -53,7 +53,7 @@ class KeyBody(Body):
 class NodeRecordBody(Body):
     """A node in a transaction."""
 
-    unserved: ClassVar = ONE_PLACE
+    unserved: ClassVar = TENANCY_FIELDS
     ignored: ClassVar = frozenset({"createindex", "datacenter"})
 
     id: str = field(name="ID", default="")

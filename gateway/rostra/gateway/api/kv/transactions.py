@@ -30,7 +30,7 @@ from rostra.gateway.http.response import Header, HttpError, HttpResponse, Stream
 from rostra.gateway.reads.key_values import key_json
 from rostra.gateway.reads.reads import contact_headers
 
-_PLACE: Final = b'"results"'
+_RESULTS_PLACEHOLDER: Final = b'"results"'
 """Marks where the results go in the envelope of a streamed response."""
 
 
@@ -71,7 +71,7 @@ class TransactionEndpoint(Subject):
         errors: list[OperationError] = []
         async for part in parts:
             if len(results) >= PIECE_ITEMS or sum(map(len, results)) >= PIECE_BYTES:
-                frame = self._answer(request, [_PLACE], (), datacenter, hidden, only_reads=True)
+                frame = self._answer(request, [_RESULTS_PLACEHOLDER], (), datacenter, hidden, only_reads=True)
                 pieces = self._pieces(results + self._records(part, datacenter), parts, time_slice, datacenter)
                 return StreamedResponse(
                     frame.headers, _in_frame(frame.body, pieces, pretty=is_pretty(request, self._settings)), has_end=True
@@ -116,8 +116,8 @@ class TransactionEndpoint(Subject):
 
 
 async def _in_frame(frame: bytes, pieces: AsyncGenerator[list[bytes], None], *, pretty: bool) -> AsyncIterator[bytes]:
-    """Yields the response body ``frame``, with the results in place of ``_PLACE``."""
-    start, _, end = frame.partition(_PLACE)
+    """Yields the response body ``frame``, with the results in place of ``_RESULTS_PLACEHOLDER``."""
+    start, _, end = frame.partition(_RESULTS_PLACEHOLDER)
     async with aclosing(pieces):
         async for piece in pieces:
             yield start + (indent_json(b"[%b]" % join_list(piece)).strip(b"[] \n") if pretty else b",".join(piece))

@@ -187,16 +187,16 @@ class CoordinateEndpoints(Subject):
     async def _look(self, datacenter: str, age_s: float = 0.0) -> Changes:
         """Returns the coordinates of a datacenter, at most ``age_s`` old."""
         loop = asyncio.get_running_loop()
-        place = datacenter, TOKEN.get() if datacenter else await self._nodes.scope()
-        changes = self._changes.get(place)
+        cache_key = datacenter, TOKEN.get() if datacenter else await self._nodes.scope()
+        changes = self._changes.get(cache_key)
         if changes is None or loop.time() - changes.looked_at >= age_s:
             try:
                 coordinates = await (self._backends.datacenters.coordinates(datacenter) if datacenter else self._nodes())
             except NoPath as error:
                 raise no_path() from error
-            if place not in self._changes and len(self._changes) >= MAX_SCOPES:
+            if cache_key not in self._changes and len(self._changes) >= MAX_SCOPES:
                 self._changes.clear()
-            changes = self._changes.setdefault(place, Changes())
+            changes = self._changes.setdefault(cache_key, Changes())
             changes.take(coordinates, loop.time(), time.time())
         return changes
 

@@ -18,7 +18,7 @@ from rostra.common.rpc.status import http_status
 from rostra.errors import BadRequest, Conflict, NoPath, NotFound, RostraError
 from rostra.gateway.api.base.last_results import LastResults, Rendered
 from rostra.gateway.api.base.permissions import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Right
-from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, UNKNOWN_NAME, Route
+from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.queries.records import explained_json, found_json, query_record
 from rostra.gateway.api.queries.requests import QueryBody, asker_of, limit_of, query_from_body
@@ -41,7 +41,7 @@ class QueryEndpoints(Subject):
         self._last_results = LastResults(context.backends)
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=DEFAULT_PLACE, refusals=OLD_SERVERS)
+        route = partial(Route, checks=TENANCY_CHECKS, refusals=OLD_SERVERS)
         named = partial(route, refusals=OLD_SERVERS | UNKNOWN_NAME)
         # A query with an empty name needs no permission. Executing one needs the permissions of its own token, if it has one.
         read, write = (Right(Resource.QUERY, READ, On.ELSEWHERE),), (Right(Resource.QUERY, WRITE, On.ELSEWHERE),)

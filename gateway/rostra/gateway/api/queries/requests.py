@@ -18,7 +18,7 @@ from rostra.gateway.http.response import HttpError
 
 MAX_LIMIT: Final = 2**63 - 1
 _INTEGER: Final = re.compile(r"[+-]?[0-9]+")
-_ONE_PLACE: Final = {
+_TENANCY_FIELDS: Final = {
     "namespace": 'there is one namespace, "default"',
     "partition": 'there is one partition, "default"',
     "peer": "clusters are not peered",
@@ -31,7 +31,7 @@ Int64: TypeAlias = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
 class TargetBody(Body):
     """A failover datacenter."""
 
-    unserved: ClassVar = _ONE_PLACE
+    unserved: ClassVar = _TENANCY_FIELDS
 
     datacenter: str = ""
 
@@ -47,7 +47,7 @@ class FailoverBody(Body):
 class ServiceQueryBody(Body):
     """The service that a query looks up."""
 
-    unserved: ClassVar = _ONE_PLACE
+    unserved: ClassVar = _TENANCY_FIELDS
 
     service: str = ""
     failover: FailoverBody = field(default_factory=FailoverBody)

@@ -55,8 +55,8 @@ class KeySet(Struct, frozen=True):
     """By key ID, the reason why PyJWT refuses the key."""
 
 
-def read_public_key(text: str, place: str) -> Key:
-    """Parses a public key, or a certificate's key, from PEM text. ``place`` names the setting in errors."""
+def read_public_key(text: str, setting: str) -> Key:
+    """Parses a public key, or a certificate's key, from PEM text. ``setting`` names the setting in errors."""
     pem = text.encode()
     try:
         is_certificate = b"BEGIN CERTIFICATE-" in pem
@@ -65,7 +65,7 @@ def read_public_key(text: str, place: str) -> Key:
         key = None
     if not isinstance(key, PublicKey):
         problem = "data does not contain any valid RSA, ECDSA, or ED25519 public keys"
-        raise BadRequest(f"Invalid Auth Method: error parsing public key {place}: {problem}", field=f"Config.{place}")
+        raise BadRequest(f"Invalid Auth Method: error parsing public key {setting}: {problem}", field=f"Config.{setting}")
     return Key(key)
 
 

@@ -34,7 +34,7 @@ class Rules(Struct, frozen=True):
     meta_variables: tuple[str, ...] = ()
 
 
-class Places:
+class ContainerEndpoints:
     """The endpoints of one container's ports. ``routed`` are the inner ports that Traefik's labels name, and ``named`` are those that
     Registrator's name. Raises ``BadRequest``, and ``ValueError`` for an invalid port or address."""
 
@@ -81,7 +81,7 @@ class Places:
         """Returns why an inner port cannot be reached, and how to fix that. The number 0 stands for any port."""
         subject = f"port {number}" if number else "its port"
         networks = sorted(self._holder.network_settings.networks or ())
-        if inner := next((port[0] for port, place in self.open.items() if place[1] == number != port[0]), 0):
+        if inner := next((port[0] for port, endpoint in self.open.items() if endpoint[1] == number != port[0]), 0):
             return f"{subject} is the published one: name the inner port, {inner}"
         if bound := sorted(port for port in self.unreachable if number in (0, port[0])):
             return f"port {bound[0][0]} {self.unreachable[bound[0]]}"

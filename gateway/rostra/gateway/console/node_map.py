@@ -32,7 +32,7 @@ ZONE_KEYS: Final = ("zone", "availability_zone", "region")
 _STATES: Final = {MemberStatus.ALIVE: "passing", MemberStatus.FAILED: "critical"}
 
 
-class PlaceRecord(Struct):
+class MapNodeRecord(Struct):
     """A node with its zone and its network coordinate."""
 
     name: str
@@ -43,7 +43,7 @@ class PlaceRecord(Struct):
     adjustment: float
 
 
-class Places(Subject):
+class NodeMap(Subject):
     """The endpoint for the map."""
 
     def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
@@ -85,4 +85,4 @@ def _zone(meta: Mapping[str, str]) -> str:
 def _row(name: str, coordinate: Coordinate, state: str, zone: str) -> bytes:
     """Encodes one node. Coordinates are in milliseconds, rounded to a tenth."""
     vector = [round(value * 1000, 1) for value in coordinate.vector]
-    return encode_json(PlaceRecord(name, state, zone, vector, round(coordinate.height * 1000, 1), round(coordinate.adjustment * 1000, 1)))
+    return encode_json(MapNodeRecord(name, state, zone, vector, round(coordinate.height * 1000, 1), round(coordinate.adjustment * 1000, 1)))
