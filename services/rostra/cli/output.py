@@ -109,9 +109,9 @@ def can_ask() -> bool:
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
-def is_agreed(question: str) -> bool:
+def is_agreed(prompt: str) -> bool:
     """Prompts the user, and returns True only for "y" or "yes"."""
-    print(f"{_harmless(question)} [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"{_harmless(prompt)} [y/N] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 

@@ -20,7 +20,7 @@ from rostra.dns.responder import Responder
 
 BURST: Final = 64
 """Datagrams read in one iteration of the event loop, so that other tasks can run during a flood."""
-MAX_QUESTION: Final = 4096
+MAX_QUERY_BYTES: Final = 4096
 """The most bytes that are read from a datagram. No real query is longer; a longer one is truncated, and so gets FORMERR. A buffer of 64 KiB
 would cost 2 µs for each datagram."""
 _BUFFER_BYTES: Final = 4 << 20
@@ -62,10 +62,10 @@ class DatagramListener:
         while taken < BURST:
             try:
                 if self._is_wildcard:
-                    message, ancillary, _, client = self._socket.recvmsg(MAX_QUESTION, _ANCILLARY)
+                    message, ancillary, _, client = self._socket.recvmsg(MAX_QUERY_BYTES, _ANCILLARY)
                     source = [_as_source(*item) for item in ancillary]
                 else:
-                    message, client = self._socket.recvfrom(MAX_QUESTION)
+                    message, client = self._socket.recvfrom(MAX_QUERY_BYTES)
             except OSError:
                 break
             taken += 1

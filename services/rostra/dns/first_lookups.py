@@ -17,9 +17,9 @@ from rostra.errors import RostraError
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.reader import BarrierReader
-from rostra.views.subscriptions.table import QUESTIONS
+from rostra.views.subscriptions.table import MAX_ONE_SHOT_READS
 
-FRESH_LOOKUPS: Final = QUESTIONS + 1
+FRESH_LOOKUPS: Final = MAX_ONE_SHOT_READS + 1
 """The number of lookups that would go to the catalog without preloading: the one-shot reads, and the one that starts a subscription."""
 MAX_NAMES: Final = 65_536
 """The most names that are counted. Further names always count as new. The limit is needed because a node list that is not preloaded also

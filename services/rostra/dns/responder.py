@@ -36,7 +36,7 @@ from rostra.dns.freshness import Freshness
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.rate_limit import RateLimit
 from rostra.dns.recursion import Recursion
-from rostra.dns.remote_questions import RemoteQuestions
+from rostra.dns.remote_routes import RemoteRoutes
 from rostra.dns.shares import Shares
 from rostra.errors import Busy, NotReady, RostraError
 from rostra.views.reader import Reader, Reading
@@ -94,8 +94,8 @@ class Responder:
         self._shares: Shares = Shares() if home is None else home._shares
         self._queries = queries
         self._responder_for = responder_for
-        self.remote_questions: RemoteQuestions[Responder] = RemoteQuestions(self._ready_responder)
-        self._remote_messages = self.remote_questions.by_message
+        self.remote_routes: RemoteRoutes[Responder] = RemoteRoutes(self._ready_responder)
+        self._remote_messages = self.remote_routes.by_message
         self.tasks: asyncio.TaskGroup | None = None
         self.pending = 0
         self.freshness = Freshness(reader, time.monotonic)
@@ -108,7 +108,7 @@ class Responder:
     def configure(self, core: Core, recursion: Recursion) -> None:
         """Applies new settings, from the next message on."""
         self.core = core
-        self.remote_questions.clear()
+        self.remote_routes.clear()
         core.finds_addresses = lambda: self._reader.finds_addresses
         self._unusable = core.unusable
         self.prefer_near(self._distance)
@@ -129,7 +129,7 @@ class Responder:
         """
         if self._remote_messages and (remote := self._remote_messages.get(message[2:])) is not None:
             if remote.turn != self.freshness.turn:
-                self.remote_questions.renew(remote, self.freshness.turn)
+                self.remote_routes.renew(remote, self.freshness.turn)
             if (other := remote.responder) is not None:
                 outcome = other._respond(message, transport, other._get_view, client, epoch=other.freshness.epoch, alone=alone)
                 if type(outcome) is not bytes:
@@ -342,7 +342,7 @@ class Responder:
             responder = self._responder_for(datacenter)
         except RostraError as error:
             return self._fail(message, transport, _reason(error), client)
-        self.remote_questions.add(message, datacenter)
+        self.remote_routes.add(message, datacenter)
         responder.freshness.update()
         outcome = responder._respond(message, transport, responder._get_view if responder.freshness.answers_at_once else _no_view, client)
         return await responder._finish(outcome, message, transport, client, {})

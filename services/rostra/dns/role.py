@@ -163,7 +163,7 @@ class DnsRole:
     async def _forget_unused(self) -> None:
         while True:
             await asyncio.sleep(_UNUSED_S)
-            self._responder.remote_questions.clear()
+            self._responder.remote_routes.clear()
             if self._responder.first_lookups is not None:
                 self._responder.first_lookups.forget_idle(self._responder.freshness.now)
             if self._datacenters is not None:

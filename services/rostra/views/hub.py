@@ -72,7 +72,7 @@ from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
 from rostra.views.reader import CatalogWriter, NearTopics, Reading, Tell
 from rostra.views.reads.node_names import NodeNames
-from rostra.views.reads.questions import LATE_S, Question, Questions
+from rostra.views.reads.one_shot_reads import LATE_S, OneShotRead, OneShotReads
 from rostra.views.reads.topic_resolver import Found, TopicResolver
 from rostra.views.reads.waiting_readers import WaitingReaders
 from rostra.views.streams.watch_driver import WatchDriver
@@ -169,7 +169,7 @@ class Hub:
         self._watch_driver.on_hello, self._watch_driver.on_open = agreement.accept, agreement.follow
         self._write_driver.on_hello = agreement.check
         self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.asked_at)
-        self._questions = Questions(self._watch_driver, self._reading_of, self._go_on)
+        self._one_shot_reads = OneShotReads(self._watch_driver, self._reading_of, self._go_on)
         self._written = 0
         """The highest log index of any write made by this process."""
         if not datacenter:
@@ -189,7 +189,7 @@ class Hub:
         try:
             await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
         finally:
-            self._questions.stop()
+            self._one_shot_reads.stop()
             self._waiting_readers.refuse(NotReady("the views have stopped"))
 
     def follow_datacenters(self, take: Callable[[Sequence[Datacenter] | None], None]) -> None:
@@ -367,7 +367,7 @@ class Hub:
         if name is None or not self._can_ask(name, now):
             return False
         if consistency is Consistency.STALE or self._needs_no_barrier:
-            self._add_question(name, tell, consistency, None, now, self.hold_s)
+            self._start_one_shot_read(name, tell, consistency, None, now, self.hold_s)
             return True
         try:
             self.barrier(consistency).add_done_callback(partial(self._ask_after, name, tell, now))
@@ -382,7 +382,7 @@ class Hub:
 
     def _can_ask(self, name: Topic, now: float) -> bool:
         """Whether a one-shot read is possible and needed: the hub has a server that does not lag, and no loaded view of the topic."""
-        if not self._watch_driver.upstream or self._subscriptions.history.awaited or self._questions.is_stopped:
+        if not self._watch_driver.upstream or self._subscriptions.history.awaited or self._one_shot_reads.is_stopped:
             return False
         return (found := self._subscriptions.get(name, now)) is None or not found.loaded
 
@@ -395,55 +395,55 @@ class Hub:
     def _reads_near(self) -> bool:
         return self._near_topics is not None and self._watch_driver.is_near
 
-    def _add_question(
+    def _start_one_shot_read(
         self, name: Topic, tell: Tell, consistency: Consistency, barrier: Barrier | None, began: float, timeout_s: float
     ) -> None:
         since = self._subscriptions.position()
         asked = self._subscriptions.ask(name, self._loop.time(), consistency if barrier is None else Consistency.STALE)
-        self._questions.add(Question(asked, consistency, barrier, tell, since, began, timeout_s))
+        self._one_shot_reads.add(OneShotRead(asked, consistency, barrier, tell, since, began, timeout_s))
 
     def _ask_after(self, name: Topic, tell: Tell, began: float, reached: asyncio.Future[Barrier]) -> None:
         """Continues a one-shot read when its barrier is done, and passes the result or the error to ``tell``."""
         try:
             barrier = reached.result()
             if (reading := self.peek((name,), barrier)) is None:
-                self._add_question(name, tell, barrier.consistency, barrier, began, self.hold_s)
+                self._start_one_shot_read(name, tell, barrier.consistency, barrier, began, self.hold_s)
                 return
         except RostraError as error:
             tell(error)
         else:
             tell(reading)
 
-    def _reading_of(self, question: Question) -> Reading | None:
+    def _reading_of(self, one_shot: OneShotRead) -> Reading | None:
         """Returns the result of a one-shot read, or None if no response that is fresh enough has arrived."""
-        asked, barrier, consistency = question.asked, question.barrier, question.consistency
+        asked, barrier, consistency = one_shot.asked, one_shot.barrier, one_shot.consistency
         if barrier is not None or consistency is Consistency.STALE:
-            return self._answer_since(question.since, asked, barrier) or self.peek((asked.topic,), barrier)
-        if asked.answered_at <= question.since or asked.answered_as is not consistency:
+            return self._answer_since(one_shot.since, asked, barrier) or self.peek((asked.topic,), barrier)
+        if asked.answered_at <= one_shot.since or asked.answered_as is not consistency:
             return None
         self._watch_driver.count_fresh_response(consistency)
         return Reading((asked.view,), self._watch_driver.contact, consistency)
 
-    async def _go_on(self, question: Question) -> Reading:
+    async def _go_on(self, one_shot: OneShotRead) -> Reading:
         """Completes a one-shot read whose response is late or not fresh enough, with the timeouts and fallbacks of ``read``."""
-        topics, barrier, consistency = (question.asked.topic,), question.barrier, question.consistency
-        if reading := self._reading_of(question):
+        topics, barrier, consistency = (one_shot.asked.topic,), one_shot.barrier, one_shot.consistency
+        if reading := self._reading_of(one_shot):
             return reading
         if consistency is Consistency.STALE:
-            return await self._first(topics, None, question)
-        deadline = question.began + question.timeout_s
+            return await self._first(topics, None, one_shot)
+        deadline = one_shot.began + one_shot.timeout_s
         if barrier is not None:
-            return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier, question)
+            return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier, one_shot)
         reached = self.barrier(consistency)  # distinguishes a distant server from one that is silent or has no leader
-        if self._subscriptions.is_open(question.asked):
-            coming = self._watch_driver.coming(question.asked)
+        if self._subscriptions.is_open(one_shot.asked):
+            coming = self._watch_driver.coming(one_shot.asked)
             try:
                 await asyncio.wait((reached, coming), timeout=deadline - self._loop.time(), return_when=asyncio.FIRST_COMPLETED)
             finally:
-                self._watch_driver.forget_coming(question.asked, coming)
+                self._watch_driver.forget_coming(one_shot.asked, coming)
             if coming.done():
                 coming.result()
-            if reading := self._reading_of(question):
+            if reading := self._reading_of(one_shot):
                 return reading
         await asyncio.wait((reached,), timeout=deadline - self._loop.time())
         if not reached.done():
@@ -457,7 +457,9 @@ class Hub:
         if name is None or timeout_s < 2 * LATE_S or not (self._needs_no_barrier and self._can_ask(name, now)):
             return None
         told: asyncio.Future[Reading | RostraError | None] = self._loop.create_future()
-        self._add_question(name, lambda outcome: None if told.done() else told.set_result(outcome), consistency, None, now, timeout_s)
+        self._start_one_shot_read(
+            name, lambda outcome: None if told.done() else told.set_result(outcome), consistency, None, now, timeout_s
+        )
         if isinstance(outcome := await told, RostraError):
             raise outcome
         return outcome
@@ -548,14 +550,14 @@ class Hub:
 
     def is_subscribed(self, subscription: TopicSubscription) -> bool:
         """Whether the hub still follows the changes of this subscription."""
-        return self._subscriptions.holds(subscription) and not subscription.is_question
+        return self._subscriptions.holds(subscription) and not subscription.is_one_shot
 
-    async def _first(self, topics: Sequence[Topic], timeout_s: float | None, question: Question | None = None) -> Reading:
+    async def _first(self, topics: Sequence[Topic], timeout_s: float | None, one_shot: OneShotRead | None = None) -> Reading:
         """Serves a stale read that ``peek`` could not serve, by waiting for the first snapshot or for a one-shot response."""
         longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
         if reading := await self._reloaded(topics, self._loop.time() + longest_s):
             return reading
-        if (name := self._name_in(topics)) is not None and (reading := await self._ask_or_recall(name, timeout_s, question)):
+        if (name := self._name_in(topics)) is not None and (reading := await self._ask_or_recall(name, timeout_s, one_shot)):
             return reading
         if timeout_s is None and self.upstream and all(topic.kind in KEYS_AND_SESSIONS for topic in topics):
             longest_s = max(longest_s, self.hold_s)  # they may be large, or wait behind thousands of others
@@ -599,7 +601,7 @@ class Hub:
         return self.peek(topics)
 
     async def _fresh(
-        self, topics: Sequence[Topic], consistency: Consistency, limit: Limit, barrier: Barrier | None, question: Question | None = None
+        self, topics: Sequence[Topic], consistency: Consistency, limit: Limit, barrier: Barrier | None, one_shot: OneShotRead | None = None
     ) -> Reading:
         """Serves a default or consistent read: waits alternately for the topics to be live and for a barrier, until one barrier covers all
         topics."""
@@ -610,11 +612,11 @@ class Hub:
                         if barrier is not None:
                             if (name := self._name_in(topics)) is None:
                                 await self._live(topics, pins)
-                            elif reading := await self._ask(name, barrier, pins, question):
+                            elif reading := await self._ask(name, barrier, pins, one_shot):
                                 return reading
                             if reading := self.peek(topics, barrier):
                                 return reading
-                        barrier, question = await asyncio.shield(self.barrier(consistency)), None
+                        barrier, one_shot = await asyncio.shield(self.barrier(consistency)), None
                         if reading := self.peek(topics, barrier):
                             return reading
             except TimeoutError:
@@ -622,20 +624,20 @@ class Hub:
                     raise ViewLate from None
                 raise self._watch_driver.no_leader_error() from None
 
-    async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins, question: Question | None) -> Reading | None:
-        """Sends a one-shot read and returns its response. If ``question`` is still pending, waits for it instead of sending another.
+    async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins, one_shot: OneShotRead | None) -> Reading | None:
+        """Sends a one-shot read and returns its response. If ``one_shot`` is still pending, waits for it instead of sending another.
 
         Returns None if the topic was subscribed instead and is now live, or if the barrier belongs to another stream.
         """
         subscriptions = self._subscriptions
-        if question is not None and subscriptions.is_open(question.asked):
-            since, asked = question.since, pins.add(question.asked)
+        if one_shot is not None and subscriptions.is_open(one_shot.asked):
+            since, asked = one_shot.since, pins.add(one_shot.asked)
         else:
             since, asked = subscriptions.position(), pins.add(subscriptions.ask(name, self._loop.time()))
         try:
             await self._watch_driver.live(asked)
         except asyncio.CancelledError:
-            if asked.is_question:
+            if asked.is_one_shot:
                 pins.remove(asked)
                 subscriptions.give_up(asked)
             raise
@@ -646,10 +648,10 @@ class Hub:
         is_fresh = asked.answered_at > since and (barrier is None or self._subscriptions.is_of_stream(barrier))
         return self._reading((asked.view,), barrier) if is_fresh else None
 
-    async def _ask_or_recall(self, name: Topic, timeout_s: float | None, question: Question | None) -> Reading | None:
+    async def _ask_or_recall(self, name: Topic, timeout_s: float | None, one_shot: OneShotRead | None) -> Reading | None:
         """Serves a stale read of one service or node. If no server responds, returns the cached response, or raises ``NotReady``."""
         loop, driver = self._loop, self._failover_driver
-        began = loop.time() if question is None else question.began
+        began = loop.time() if one_shot is None else one_shot.began
         end = began + (ASK_S if timeout_s is None else min(ASK_S, timeout_s))
 
         def is_exhausted() -> bool:
@@ -674,7 +676,7 @@ class Hub:
         if left_s() > 0:
             with Pins() as pins, contextlib.suppress(TimeoutError):
                 async with timeout_in_steps(steps_s()):
-                    reading = await self._ask(name, None, pins, question) or self.peek((name,))
+                    reading = await self._ask(name, None, pins, one_shot) or self.peek((name,))
                     if reading or not self._subscriptions.history.awaited:
                         return reading
                     is_answered = True  # from a lagging server, whose response only counts as a cached one

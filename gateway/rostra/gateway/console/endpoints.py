@@ -152,8 +152,8 @@ class ConsoleEndpoints(Subject):
         listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
         unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
         sees_authors = caller.permissions.allows(Resource.ACL, Level.READ, "")  # also enforced in report mode
-        question = name, _shared(request.parameters), caller.visible_set(*SHOWN), listable, sees_authors, unchecked
-        events = await self._watches.stream(name, question, partial(source, request), request.permissions)
+        share_key = name, _shared(request.parameters), caller.visible_set(*SHOWN), listable, sees_authors, unchecked
+        events = await self._watches.stream(name, share_key, partial(source, request), request.permissions)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedResponse((GZIP, *STREAM_HEADERS), gzipped(events))
         return StreamedResponse(STREAM_HEADERS, plain(events))

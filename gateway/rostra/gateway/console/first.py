@@ -29,7 +29,7 @@ OTHERS: Final = {
 """The modules of the pages that have no initial data, by the first segment of their path."""
 
 
-class Question(NamedTuple):
+class InitialRequest(NamedTuple):
     """The request for a page's initial data: a list below ``/v1/console``, and its parameters. ``module`` is the page's script. ``module``
     and ``list`` are empty if the page has none."""
 
@@ -47,23 +47,23 @@ class Question(NamedTuple):
         return "&".join(f"{name}={_encoded(value)}" for name, value in self.parameters.items() if value)
 
 
-def first_question(below: str, query: str, datacenter: str) -> Question:
+def initial_request(below: str, query: str, datacenter: str) -> InitialRequest:
     """Returns the initial request of the page at ``below``, a path relative to the console. Its ``list`` is empty for pages without a list,
     or with a slow one."""
     first, *segments = map(unquote, below.rstrip("/").split("/"))
     if first in ("setting", "settings"):
-        return Question("pages/settings.js", "", {})
+        return InitialRequest("pages/settings.js", "", {})
     if below == "oidc/callback":
-        return Question("pages/login.js", "", {})
+        return InitialRequest("pages/login.js", "", {})
     asked = {name: values[0] for name, values in parse_qs(query).items()}
     found = _list_of(segments)
     if found is None:
         module = OTHERS.get(segments[0], "")
-        return Question(module and f"pages/{module}.js", "", {})
+        return InitialRequest(module and f"pages/{module}.js", "", {})
     module, name, names, filters = found
     named = {each: asked.get(each) or value for each, value in zip(NAMES, names, strict=False) if value}
     filtered = {each: asked.get(each, "") for each in filters}
-    return Question(f"pages/{module}.js", name, {"dc": first or datacenter, **named, **filtered, "limit": ROWS})
+    return InitialRequest(f"pages/{module}.js", name, {"dc": first or datacenter, **named, **filtered, "limit": ROWS})
 
 
 def _list_of(segments: Sequence[str]) -> tuple[str, str, Sequence[str], Sequence[str]] | None:

@@ -19,7 +19,7 @@ from rostra.errors import RostraError
 from rostra.gateway import metrics
 from rostra.gateway.console.assets import HASH_CHARACTERS, MEDIA_TYPES, SCRIPT, STYLE, Asset, Assets, Inline
 from rostra.gateway.console.events import Event, gzipped, plain
-from rostra.gateway.console.first import Question, first_question
+from rostra.gateway.console.first import InitialRequest, initial_request
 from rostra.gateway.console.modules import COMMON, MAIN
 from rostra.gateway.console.shell import HEAD, body
 from rostra.gateway.http.browsers import WebPages
@@ -116,11 +116,11 @@ class Console:
             return text_response(414, f"The path has more than {DEPTH_MAX} slashes")
         base = "../" * depth or "./"
         api = base + "../" * (self._path.count(b"/") - 1)
-        question = first_question(below, query, self._settings.datacenter)
-        asking = asyncio.create_task(self._first_response(question), name="console: page")
+        initial = initial_request(below, query, self._settings.datacenter)
+        asking = asyncio.create_task(self._first_response(initial), name="console: page")
         assets = await self._made_assets()
         metrics.PAGES.inc()
-        scripts = [assets.inline[name] for name in (COMMON, question.module, MAIN) if name]
+        scripts = [assets.inline[name] for name in (COMMON, initial.module, MAIN) if name]
 
         async def parts() -> AsyncGenerator[Event, None]:
             for part in (HEAD, assets.inline[STYLE].element, *(script.element for script in scripts)):
@@ -132,12 +132,12 @@ class Console:
             return StreamedResponse((GZIP, *headers), gzipped(parts()), has_end=True)
         return StreamedResponse(headers, plain(parts()), has_end=True)
 
-    async def _first_response(self, question: Question) -> bytes:
+    async def _first_response(self, initial: InitialRequest) -> bytes:
         """Returns the page's initial request and its response as JSON. Returns empty bytes if there is no response within
         ``FIRST_RESPONSE_S``. The page then fetches the data itself, and the agent continues with the response meanwhile."""
-        if not question.list:
+        if not initial.list:
             return b""
-        asking = asyncio.create_task(self._answer_to(question), name="console: first answer")
+        asking = asyncio.create_task(self._answer_to(initial), name="console: first answer")
         self._asking.add(asking)
         asking.add_done_callback(self._asking.discard)
         done, _ = await asyncio.wait((asking,), timeout=FIRST_RESPONSE_S)
@@ -146,17 +146,17 @@ class Console:
             return b""
         return asking.result()
 
-    async def _answer_to(self, question: Question) -> bytes:
+    async def _answer_to(self, initial: InitialRequest) -> bytes:
         try:
-            response = await self._ask(question.path, question.query)
+            response = await self._ask(initial.path, initial.query)
         except RostraError:
             return b""  # the page gets the same error, and shows the reason
         except Exception:
-            log.exception("request failed", extra={"method": "GET", "path": question.path})
+            log.exception("request failed", extra={"method": "GET", "path": initial.path})
             return b""
         if not isinstance(response, HttpResponse) or response.status != 200:
             return b""
-        return msgspec.json.encode({"path": f"{question.path}?{question.query}", "answer": msgspec.Raw(response.body)})
+        return msgspec.json.encode({"path": f"{initial.path}?{initial.query}", "answer": msgspec.Raw(response.body)})
 
     def _shown_settings(self) -> dict[str, Any]:
         settings = self._settings

@@ -103,13 +103,13 @@ class Watches:
         self._open = 0
         self._watched: WeakValueDictionary[object, Watched] = WeakValueDictionary()
 
-    async def stream(self, name: str, question: object, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
-        """Returns the events of the list ``name``, as soon as its first response has arrived. Streams with an equal ``question`` share
+    async def stream(self, name: str, share_key: object, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
+        """Returns the events of the list ``name``, as soon as its first response has arrived. Streams with an equal ``share_key`` share
         their responses. Raises ``Busy`` if there are too many streams."""
         self._check_limit()
-        watched = self._watched.get(question)
+        watched = self._watched.get(share_key)
         if watched is None or watched.failure is not None:
-            watched = self._watched[question] = Watched(name)
+            watched = self._watched[share_key] = Watched(name)
         await watched.newer(0, ask)
         return self._events(watched, ask, permissions)
 

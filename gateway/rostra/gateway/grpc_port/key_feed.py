@@ -143,15 +143,15 @@ class KeyFeed:
             return False
         if position.index <= self.view.index and position.stamp in (0, self.position_at(position.index).stamp):
             return True
-        question = (self.history, position.index, position.stamp)
+        cache_key = (self.history, position.index, position.stamp)
         async with self._fetching, self._feeds.fetches:
-            if question not in self._verdicts:
+            if cache_key not in self._verdicts:
                 async with aclosing(resume(position)) as messages:
                     first = await anext(messages, None)
                 if len(self._verdicts) >= MAX_VERDICTS:
                     self._verdicts.clear()
-                self._verdicts[question] = first is not None and not first.present
-            return self._verdicts[question]
+                self._verdicts[cache_key] = first is not None and not first.present
+            return self._verdicts[cache_key]
 
     def mark_up_to_date(self, watcher: object) -> None:
         self._up_to_date.add(watcher)

@@ -108,9 +108,9 @@ class Cycle(Reply):
                 method = head.method if head.method in SPAN_METHODS else "HTTP"
                 span = SPANS.start("gateway", f"{method} {route.path}" if route else method, self.trace)
                 self.trace, self.step = span.trace, Step(span.trace, span)
-            is_question = route is not None and route.is_question
+            is_read_only = route is not None and route.is_read_only
             ready = self.ready or self.listener.rules.refusal(
-                head.method, head.path, protocol.peer, headers, is_tls=protocol.is_tls, is_question=is_question
+                head.method, head.path, protocol.peer, headers, is_tls=protocol.is_tls, is_read_only=is_read_only
             )
             if ready is not None:
                 self.send(ready)

@@ -73,9 +73,9 @@ class _Asked(Struct, frozen=True):
     permissions: TokenPermissions
 
 
-_Question: TypeAlias = tuple[bytes | KeyPrefix, str]
+_KeyQuery: TypeAlias = tuple[bytes | KeyPrefix, str]
 """The requested key or prefix, and the token."""
-_Batch: TypeAlias = dict[_Question, list[_Asked]]
+_Batch: TypeAlias = dict[_KeyQuery, list[_Asked]]
 _Line: TypeAlias = tuple[Consistency, bool]
 """Identifies a queue of batches by its consistency and whether it has lists. Lists have their own queues, so that single keys do not wait
 behind them."""
@@ -230,14 +230,14 @@ class PlainReads:
             while batch or self._filling[line]:
                 if not batch:
                     batch, self._filling[line] = self._filling[line], {}
-                questions = _first(batch)
-                wanted, tokens = zip(*questions, strict=True)
-                TRACES.set([asked.cycle.trace for each in questions for asked in batch[each] if asked.cycle.trace][:MAX_KEYS])
+                queries = _first(batch)
+                wanted, tokens = zip(*queries, strict=True)
+                TRACES.set([asked.cycle.trace for each in queries for asked in batch[each] if asked.cycle.trace][:MAX_KEYS])
                 with acting_for(tokens[0]):
                     found = await self._keys.find(wanted, line[0], tokens)
                 if line == (Consistency.DEFAULT, False) and self._read_hint():
                     self._count_reads(wanted, found)
-                await _answer(batch, questions, found)
+                await _answer(batch, queries, found)
                 await asyncio.sleep(0)  # pipelined requests join immediately, and would block the event loop
         except Exception as error:
             # Requests that arrived meanwhile would hit the same error, after the same delay.
@@ -247,10 +247,10 @@ class PlainReads:
             del self._filling[line]
 
 
-async def _answer(batch: _Batch, questions: Sequence[_Question], found: FoundKeys) -> None:
+async def _answer(batch: _Batch, queries: Sequence[_KeyQuery], found: FoundKeys) -> None:
     """Serves the reads for which the catalog has a result, and removes them from ``batch``."""
-    for question, result in zip(questions, found.keys, strict=False):
-        for asked in batch.pop(question):
+    for query, result in zip(queries, found.keys, strict=False):
+        for asked in batch.pop(query):
             cycle = asked.cycle
             if asked.form.is_list and not may_begin_request():
                 await begin_request()
@@ -260,16 +260,16 @@ async def _answer(batch: _Batch, questions: Sequence[_Question], found: FoundKey
                 if result is None or not asked.permissions.is_current:
                     cycle.answer_in_task()
                 else:
-                    cycle.send(asked.form.answer(question[0], result, found.contact))
+                    cycle.send(asked.form.answer(query[0], result, found.contact))
             except Exception as error:  # a bug affects only the request that hit it, not the others in the batch
                 cycle.fail(error)
 
 
-def _first(batch: _Batch) -> list[_Question]:
+def _first(batch: _Batch) -> list[_KeyQuery]:
     """Returns the queries for the next call: as many as its limits allow, but at least one."""
-    questions, size = list(islice(batch, MAX_KEYS)), 0
-    for number, (key, secret) in enumerate(questions):
+    queries, size = list(islice(batch, MAX_KEYS)), 0
+    for number, (key, secret) in enumerate(queries):
         size += len(secret) + (len(key) if isinstance(key, bytes) else len(key.prefix) + len(key.separator))
         if size > MAX_KEY_BYTES:
-            return questions[: max(1, number)]
-    return questions
+            return queries[: max(1, number)]
+    return queries

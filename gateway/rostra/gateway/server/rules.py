@@ -28,7 +28,7 @@ class Rules:
         self.pages = WebPages(settings.web_origins, (settings.node_name,), settings.domains, read_only=settings.console.read_only)
 
     def refusal(
-        self, method: str, path: str, client: str, headers: Mapping[str, str], *, is_tls: bool, is_question: bool = False
+        self, method: str, path: str, client: str, headers: Mapping[str, str], *, is_tls: bool, is_read_only: bool = False
     ) -> HttpResponse | None:
         """Returns a 403 for a blocked endpoint, a write from an address that may not write, or a request that a web page may not make.
         Otherwise returns None.
@@ -43,7 +43,7 @@ class Rules:
         writes = method not in READING_METHODS
         if writes and self._writers and not self._may_write(client):
             return HttpResponse(403, (TEXT, VARY))
-        reason = self.pages.refusal(headers, writes=writes and not is_question, is_tls=is_tls, is_login=path in LOGIN_PATHS, method=method)
+        reason = self.pages.refusal(headers, writes=writes and not is_read_only, is_tls=is_tls, is_login=path in LOGIN_PATHS, method=method)
         return text_response(403, reason) if reason else None
 
     def is_blocked(self, path: str) -> bool:

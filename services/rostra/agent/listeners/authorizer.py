@@ -15,9 +15,9 @@ from typing import Any, Final
 from grpc import aio
 
 from rostra.agent.context import ProcessContext
+from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.access.levels import Resource
 from rostra.common.access.modes import AccessMode
-from rostra.common.access.questions import Question
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
 from rostra.common.listener.who_may_call import Right
@@ -98,9 +98,9 @@ class ListenerAuthorizer:
         if (self._acl.enabled and self._acl.report_only) or (self.may_change and not self.is_on):
             return
         name = self._process.identity.name if right.resource is Resource.AGENT else ""
-        question = Question(right.resource, right.level, name, is_prefix=right.resource is Resource.NODE)
+        check = AuthorizationCheck(right.resource, right.level, name, is_prefix=right.resource is Resource.NODE)
         try:
-            accessor_id, verdicts = await ask_catalog(self._process, lambda channel: AccessClient(channel).explain([question]))
+            accessor_id, verdicts = await ask_catalog(self._process, lambda channel: AccessClient(channel).explain([check]))
         except Unsupported:
             if self.is_on:
                 raise PermissionDenied(OFF_THERE) from None

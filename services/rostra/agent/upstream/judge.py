@@ -7,8 +7,8 @@ from typing import Final
 
 from grpc import aio
 
+from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.access.operations import GossipOperation
-from rostra.common.access.questions import Question
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.calls import REQUEST_ID_BYTES, Repeat
 from rostra.common.role_clients.catalog import CatalogClient
@@ -60,7 +60,7 @@ class CatalogJudge:
             return
         resource, level = operation.right
         try:
-            _, (verdict,) = await AccessClient(channel).explain([Question(resource, level)])
+            _, (verdict,) = await AccessClient(channel).explain([AuthorizationCheck(resource, level)])
         except Unsupported:
             return
         if not verdict.allowed:

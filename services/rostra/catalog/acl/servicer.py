@@ -39,10 +39,10 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
+from rostra.common.access.authorization_checks import check_number
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
-from rostra.common.access.proto import question_from_proto, verdict_to_proto
-from rostra.common.access.questions import check_number
+from rostra.common.access.proto import authorization_check_from_proto, verdict_to_proto
 from rostra.common.model.access import (
     ANONYMOUS_TOKEN,
     READ_ONLY_POLICY,
@@ -333,8 +333,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ExplainAcl(self, request: acl_pb2.ExplainAclRequest, context: Any) -> acl_pb2.ExplainAclResponse:
         check_number(len(request.questions))
-        questions = [question_from_proto(question) for question in request.questions]
-        is_for_write = any(question.level is Level.WRITE for question in questions)  # the ports of gossip and consensus rely on this
+        checks = [authorization_check_from_proto(check) for check in request.questions]
+        is_for_write = any(check.level is Level.WRITE for check in checks)  # the ports of gossip and consensus rely on this
         caller = await (self._reads.caller_despite_outage(request.header) if is_for_write else self._access.caller())
         other = self._tables.tokens.get(request.token.lower())
         # passing a secret needs no permission, as the caller could use it
@@ -342,7 +342,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             caller.require(Resource.ACL, Level.READ)
         if request.token:
             caller = await self._access.caller(request.token if other is None else other.secret_id)
-        verdicts = [verdict_to_proto(question.ask(caller.permissions)) for question in questions]
+        verdicts = [verdict_to_proto(check.ask(caller.permissions)) for check in checks]
         return acl_pb2.ExplainAclResponse(decisions=verdicts, accessor_id=caller.accessor_id)
 
     @property

@@ -11,7 +11,7 @@
 ``backlog``          stops reading a stream that has too many waiting requests or responses
 ``reports``          schedules the heartbeats that report the server's freshness on each Watch stream
 ``key_line``         queues bulk subscriptions to keys, so that barriers and service discovery can overtake them
-``questions``        reads one service or node without a subscription
+``one_shot_reads``        reads one service or node without a subscription
 ``topic_lists``      implements ``ListTopic``, which streams a large list in pages
 ``member_claims``    checks for a listener whether its callers are admitted nodes
 ``older_watchers``   handles agents of version 0.2, which cannot detect that the log was rolled back

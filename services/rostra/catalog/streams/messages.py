@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Any, Final, TypeVar
 
 from rostra.catalog.authorization.token_watches import SendTokens
-from rostra.catalog.streams.questions import SendPacked
+from rostra.catalog.streams.one_shot_reads import SendPacked
 from rostra.catalog.streams.watch_stream import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed
 from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.changes import Command

@@ -38,8 +38,8 @@ from rostra.catalog.streams.messages import (
     topic_of,
 )
 from rostra.catalog.streams.older_watchers import OlderWatchers
+from rostra.catalog.streams.one_shot_reads import OneShotReads
 from rostra.catalog.streams.pending_streams import PendingStreams
-from rostra.catalog.streams.questions import Questions
 from rostra.catalog.streams.reports import Reports
 from rostra.catalog.streams.results import StreamResults
 from rostra.catalog.streams.topic_lists import TopicLists
@@ -102,7 +102,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._datacenters = parts.datacenters
         self.lists = TopicLists(parts)
         self._older = OlderWatchers(parts)
-        self.questions = Questions(parts)
+        self.one_shot_reads = OneShotReads(parts)
         self._watches: set[Watcher] = set()
         self._watches_by_id: dict[int, Watcher] = {}
         self._was_fresh = False
@@ -372,7 +372,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         try:
             if not request.mark:
                 raise BadRequest("keep.mark must not be 0", field="keep.mark")
-            self.questions.confirm(watch.keeper, request.mark, topic_of(request.topic), request.index)
+            self.one_shot_reads.confirm(watch.keeper, request.mark, topic_of(request.topic), request.index)
         except RostraError as error:
             watch.end(error)
 
@@ -462,12 +462,12 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         """Serves a request whose token is resolved: as a one-shot read if requested and possible, otherwise as a subscription."""
         resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
         if request.once and caller is not None and watch.session.response_bytes < MAX_RESPONSE_BYTES:
-            response = self.questions.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
+            response = self.one_shot_reads.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
             if response is not None:
                 watch.session.answer(response)
                 if request.mark:
                     index = response.part.index if isinstance(response, SendPart) else request.resume_index
-                    self.questions.remember(watch.keeper, request.mark, topic, max(index, request.resume_index if resumes else 0))
+                    self.one_shot_reads.remember(watch.keeper, request.mark, topic, max(index, request.resume_index if resumes else 0))
                 return
         publisher: Feed
         if topic.kind is TopicKind.ACCESS and topic.name:

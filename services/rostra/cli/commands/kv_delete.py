@@ -30,7 +30,7 @@ def run(arguments: Sequence[str]) -> None:
     store = KeyStore(Api(options))
     key = store.name_of(argument, is_prefix=options.recurse)
     if options.recurse:
-        if can_ask() and (question := _question(store, key)) and not is_agreed(question):
+        if can_ask() and (prompt := _confirmation_prompt(store, key)) and not is_agreed(prompt):
             raise Conflict("Nothing was deleted")
         store.delete(key, {"recurse": ""}, f"Error! Did not delete prefix {key}")
         print_line(f"Success! Deleted keys with prefix: {key}")
@@ -55,7 +55,7 @@ def _check(options: Namespace, key: str) -> None:
         raise BadRequest("Cannot specify -modify-index without -cas!")
 
 
-def _question(store: KeyStore, prefix: str) -> str:
+def _confirmation_prompt(store: KeyStore, prefix: str) -> str:
     """Returns the prompt before a recursive delete, or an empty string if none is needed.
 
     A prompt is needed for the empty prefix, and if a prefix such as "web" matches both keys under "web/" and other keys.

@@ -21,8 +21,8 @@ from rostra.cli.moving.differences import Difference, How
 from rostra.cli.moving.sources import Source
 from rostra.cli.output import tracked
 from rostra.common.access import Resource, read_rules
+from rostra.common.access.authorization_checks import MAX_AUTHORIZATION_CHECKS
 from rostra.common.access.levels import NAMED
-from rostra.common.access.questions import MAX_QUESTIONS
 from rostra.common.backup.records import Record, identify, shown
 from rostra.common.model.access import Policy, Role, Token
 from rostra.errors import BadRequest
@@ -70,17 +70,17 @@ class PermissionComparison:
         for row, count in tracked(groups, "Comparing rights"):
             secret, name, content = self._database.execute("SELECT secret, name, content FROM tokens WHERE rowid = ?", (row,)).fetchone()
             name += f" and {count - 1} more with its links" if count > 1 else ""
-            questions = self._questions(content)
+            checks = self._authorization_checks(content)
             try:
-                ours, theirs = (_answers(source.api(secret), questions) for source in (first, second))
+                ours, theirs = (_answers(source.api(secret), checks) for source in (first, second))
             except (Refused, BadRequest) as error:
                 yield Difference("rights of token", name, How.UNKNOWN, shown(str(error).replace(secret, "…")))
                 continue
-            if unequal := [question for question, one, other in zip(questions, ours, theirs, strict=True) if one != other]:
+            if unequal := [check for check, one, other in zip(checks, ours, theirs, strict=True) if one != other]:
                 examples = ", ".join("{Resource} {Segment!r} {Access}".format(**each) for each in unequal[:SHOWN])
                 yield Difference("rights of token", name, How.DIFFERS, shown(examples + (", …" if len(unequal) > SHOWN else "")))
 
-    def _questions(self, content: bytes) -> list[dict[str, str]]:
+    def _authorization_checks(self, content: bytes) -> list[dict[str, str]]:
         subjects = {(resource.value, ANY_NAME if resource in NAMED else "") for resource in _RESOURCES}
         waiting, seen = [content], set[str]()
         while waiting:
@@ -111,10 +111,10 @@ def _grant(record: Policy | Role | Token) -> bytes:
     return msgspec.msgpack.encode(Grant(sorted(subjects), sorted(links)))
 
 
-def _answers(api: Api, questions: Sequence[dict[str, str]]) -> list[bool]:
+def _answers(api: Api, checks: Sequence[dict[str, str]]) -> list[bool]:
     responses = []
-    for start in range(0, len(questions), MAX_QUESTIONS):
-        part = questions[start : start + MAX_QUESTIONS]
+    for start in range(0, len(checks), MAX_AUTHORIZATION_CHECKS):
+        part = checks[start : start + MAX_AUTHORIZATION_CHECKS]
         body = api.ask("POST", "/v1/internal/acl/authorize", "asking for rights", body=json.dumps(part).encode()).body
         try:
             responses += [each.allow for each, _ in zip(msgspec.json.decode(body, type=list[_Authorization]), part, strict=True)]

@@ -6,7 +6,7 @@
 ``permissions``  merges policies, decides and explains, and identifies what a token may read
 ``scope``        the decisions about the names of one resource; ``ranges`` finds each by one binary search
 ``grants``       the permissions of a token, from its policies, roles and identities
-``questions``    authorization checks on one name or prefix; ``proto`` converts them and their results to messages
+``authorization_checks``    authorization checks on one name or prefix; ``proto`` converts them and their results to messages
 ``caller``       the identity that a request acts for
 ``hiding``       whether ACLs may have filtered a list
 ``operations``   the permissions that operations through gossip need

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+from rostra.common.access.authorization_checks import AuthorizationCheck, Verdict, parse_authorization_check
 from rostra.common.access.levels import Level
-from rostra.common.access.questions import Question, Verdict, parse_question
 from rostra.v1 import acl_pb2
 
 
-def question_to_proto(question: Question) -> acl_pb2.AclQuestion:
+def authorization_check_to_proto(check: AuthorizationCheck) -> acl_pb2.AclQuestion:
     return acl_pb2.AclQuestion(
-        resource=question.resource, access=question.level.word, name=question.name, prefix=question.is_prefix, any_below=question.is_any
+        resource=check.resource, access=check.level.word, name=check.name, prefix=check.is_prefix, any_below=check.is_any
     )
 
 
-def question_from_proto(message: acl_pb2.AclQuestion) -> Question:
-    return parse_question(message.resource, message.access, message.name, is_prefix=message.prefix, is_any=message.any_below)
+def authorization_check_from_proto(message: acl_pb2.AclQuestion) -> AuthorizationCheck:
+    return parse_authorization_check(message.resource, message.access, message.name, is_prefix=message.prefix, is_any=message.any_below)
 
 
 def verdict_to_proto(verdict: Verdict) -> acl_pb2.AclDecision:

@@ -78,7 +78,7 @@ class TicketCheck:
         self._digests = {node_id: known for node_id, known in self._digests.items() if node_id in servers}
         if (standing := self._by_answers(digest)) is not Standing.NO:
             return standing
-        waiting = {self._question_to(server) for server in servers.values()}
+        waiting = {self._request_digest(server) for server in servers.values()}
         while waiting and standing is Standing.NO:
             _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             standing = self._by_answers(digest)
@@ -89,7 +89,7 @@ class TicketCheck:
             return Standing.YES
         return Standing.FOR_NOW if self._clock() - self._old_at < OLD_S else Standing.NO
 
-    def _question_to(self, server: PeerId) -> asyncio.Task[None]:
+    def _request_digest(self, server: PeerId) -> asyncio.Task[None]:
         """Returns the task that fetches a server's digest. All callers share it. It outlives them, so that a caller that timed out is
         recognised at its next attempt."""
         if server.node_id not in self._asking:

@@ -56,9 +56,9 @@ class Finder:
     async def _run(self) -> Sequence[str]:
         look_up, output, errors = self.look_up, Tail(OUTPUT_BYTES), Tail(ERROR_BYTES)
         # On standard input, because every user of the machine can read the arguments of a process.
-        question = b"" if look_up.args else json.dumps({**look_up.pairs, "provider": look_up.provider}).encode()
+        request = b"" if look_up.args else json.dumps({**look_up.pairs, "provider": look_up.provider}).encode()
         try:
-            code = await self._command.run(output, TIME_LIMIT_S, stdin=question, errors=errors)
+            code = await self._command.run(output, TIME_LIMIT_S, stdin=request, errors=errors)
         except TimeoutError:
             raise Unavailable(f"no answer within {TIME_LIMIT_S:g} s") from None
         except OSError as error:

@@ -43,7 +43,7 @@ class TopicResolver:
     def name_of(self, topic: Topic) -> Topic | None:
         """Returns the normalized topic for a one-shot read of a service or node. Returns None for other topics, and if the name must be
         looked up in a list."""
-        if topic.kind not in NAMED or not self._subscriptions.takes_questions:
+        if topic.kind not in NAMED or not self._subscriptions.supports_one_shot_reads:
             return None
         if topic.kind is TopicKind.NODE and _UUID.fullmatch(topic.name):
             return None
@@ -52,7 +52,7 @@ class TopicResolver:
 
     def find(self, topic: Topic, now: float) -> Found:
         """Returns the view for a topic."""
-        known: Topic | None = topic if self._subscriptions.takes_questions else for_older_server(topic)
+        known: Topic | None = topic if self._subscriptions.supports_one_shot_reads else for_older_server(topic)
         if (name := self.name_of(topic)) is not None:
             known = name
         elif (own := self._subscriptions.get(topic, now)) is not None and own.loaded:

@@ -366,7 +366,7 @@ class WatchDriver:
         self.subscriptions.finds_addresses = stream.finds_addresses
         self.subscriptions.marks_merged_deltas = stream.marks_merged_deltas
         self.subscriptions.open(stream.cluster_id, stream.relation, tells_changes=stream.tells_changes)
-        self.subscriptions.takes_questions = stream.batches
+        self.subscriptions.supports_one_shot_reads = stream.batches
         self.tokens.open(as_topics=not stream.watches_tokens)
         if not stream.batches:
             self.subscriptions.widen()
@@ -498,7 +498,7 @@ class WatchDriver:
                 if event.receipt:
                     self._receipts.append(Receipt(event.receipt))
                     self._to_send.set()
-                if event.more and not self.subscriptions.takes_questions:
+                if event.more and not self.subscriptions.supports_one_shot_reads:
                     self._loading = self.subscriptions.topic_of(event.subscription)
                 elif not (event.more or event.once):
                     metrics.TOPICS_CAME_LIVE.labels("snapshot").inc()

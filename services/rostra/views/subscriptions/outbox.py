@@ -27,7 +27,7 @@ class Outbox:
         self._history = history
         self._subscribe = subscribe
         self._ready: deque[Subscribe | Unsubscribe] = deque()
-        self._questions: OrderedDict[TopicSubscription, None] = OrderedDict()
+        self._one_shot_reads: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._postponed: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._keys: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._coming: set[TopicSubscription] = set()
@@ -36,11 +36,11 @@ class Outbox:
         """How many of these got their response while others were queued. An increase shows that the queue makes progress."""
 
     def __bool__(self) -> bool:
-        return bool(self._ready or self._questions) or self._postponed_is_due() or self._key_is_due()
+        return bool(self._ready or self._one_shot_reads) or self._postponed_is_due() or self._key_is_due()
 
     def add(self, subscription: TopicSubscription) -> None:
-        if subscription.is_question:
-            self._questions[subscription] = None
+        if subscription.is_one_shot:
+            self._one_shot_reads[subscription] = None
         elif subscription.topic.kind in KEYS_AND_SESSIONS:
             self._keys[subscription] = None
         else:
@@ -56,8 +56,8 @@ class Outbox:
             return self._ready.popleft()
         if self._postponed_is_due():
             return self._subscribe(self._postponed.popitem(last=False)[0])
-        if self._questions:
-            return self._subscribe(self._questions.popitem(last=False)[0])
+        if self._one_shot_reads:
+            return self._subscribe(self._one_shot_reads.popitem(last=False)[0])
         if self._key_is_due():
             subscription, _ = self._keys.popitem(last=False)
             self._coming.add(subscription)
@@ -71,7 +71,7 @@ class Outbox:
 
     def withdraw(self, subscription: TopicSubscription) -> None:
         """Drops the unsent request of a topic, and unsubscribes if the topic is already on the stream."""
-        self._questions.pop(subscription, None)
+        self._one_shot_reads.pop(subscription, None)
         self._postponed.pop(subscription, None)
         self._keys.pop(subscription, None)
         self._coming.discard(subscription)
@@ -79,7 +79,7 @@ class Outbox:
             self._ready.append(Unsubscribe(subscription.number))
 
     def clear(self) -> None:
-        for each in (self._ready, self._questions, self._postponed, self._keys, self._coming):
+        for each in (self._ready, self._one_shot_reads, self._postponed, self._keys, self._coming):
             each.clear()
 
     def _postponed_is_due(self) -> bool:

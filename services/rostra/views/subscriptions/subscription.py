@@ -35,8 +35,8 @@ class TopicSubscription:
         "confirmed_in",
         "consistency",
         "is_early",
+        "is_one_shot",
         "is_preloaded",
-        "is_question",
         "kept_at",
         "last_used",
         "live_at",
@@ -46,11 +46,11 @@ class TopicSubscription:
         "merged_index",
         "number",
         "offered",
+        "one_shot_count",
         "parts",
         "parts_size",
         "pins",
         "position",
-        "questions",
         "refusal",
         "refused",
         "reloads_at",
@@ -80,9 +80,9 @@ class TopicSubscription:
         """Whether one of the pins belongs to ``rostra.views.preloader``."""
         self.visible_set = ""
         """The visible set of the last snapshot."""
-        self.is_question = False
+        self.is_one_shot = False
         """Whether the current request is a one-shot read."""
-        self.questions = 0
+        self.one_shot_count = 0
         """The number of recent one-shot reads. After a few, the topic is subscribed."""
         self.answered_at = 0
         """The sequence number of the last one-shot request that got a response."""

@@ -37,7 +37,7 @@ from rostra.views.subscriptions.room import UNREAD_S, Room
 from rostra.views.subscriptions.subscription import EVERYTHING, TopicSubscription
 from rostra.views.view import View
 
-QUESTIONS: Final = 2
+MAX_ONE_SHOT_READS: Final = 2
 """A name gets this many one-shot reads before it is subscribed. One lookup by an application may cause two: for IPv4 and for IPv6."""
 MANY_READERS: Final = 8
 """A nonexistent name with this many waiting reads is subscribed despite ``MAX_MISSING``. Otherwise each new read would discard the response
@@ -86,7 +86,7 @@ class Subscriptions:
         self._outbox = Outbox(self.history, self._subscribe)
         self.changes = 0
         """Grows with every change of a view, and with every view that is added or released."""
-        self.takes_questions = True
+        self.supports_one_shot_reads = True
         """Whether the last server supports one-shot reads. A server of version 0.2 treats each as a subscription."""
         self.fresh_responses = False
         """Whether a one-shot read to the last server can carry its consistency."""
@@ -112,7 +112,7 @@ class Subscriptions:
     def get_or_add(self, topic: Topic, now: float) -> TopicSubscription:
         """Returns the subscription of a topic, and creates it if necessary. Raises ``Busy`` if there was no room for it lately."""
         found = self._topics.get(topic)
-        if found is None or found.is_question:
+        if found is None or found.is_one_shot:
             self._room.admit(topic, now)
             found = self._add(topic, now)
             self._request(found, once=False)
@@ -128,11 +128,15 @@ class Subscriptions:
         found = self._topics.get(topic)
         if found is not None and found.consistency is not consistency:
             consistency = Consistency.STALE
-        if found is None or (found.is_question and found.subscribed_at):
+        if found is None or (found.is_one_shot and found.subscribed_at):
             found = self._add(topic, now)
-            found.questions = 1 if now - found.last_used >= self._idle_s else found.questions + 1
+            found.one_shot_count = 1 if now - found.last_used >= self._idle_s else found.one_shot_count + 1
             is_missing = not len(found.view) and found.pins < MANY_READERS
-            once = found.questions <= QUESTIONS or (is_missing and self._missing_subscribed >= MAX_MISSING) or self.history.awaited > 0
+            once = (
+                found.one_shot_count <= MAX_ONE_SHOT_READS
+                or (is_missing and self._missing_subscribed >= MAX_MISSING)
+                or self.history.awaited > 0
+            )
             self._missing_subscribed += is_missing and not once
             self._request(found, once=once)
         found.last_used, found.consistency = now, consistency
@@ -145,7 +149,7 @@ class Subscriptions:
 
     def is_open(self, subscription: TopicSubscription) -> bool:
         """Whether the topic has a one-shot read that waits for its response."""
-        return subscription.is_question and self._topics.get(subscription.topic) is subscription
+        return subscription.is_one_shot and self._topics.get(subscription.topic) is subscription
 
     def position(self) -> int:
         """Returns a sequence number that is higher than those of all events so far."""
@@ -244,7 +248,7 @@ class Subscriptions:
         lists = [each for each in map(self._topics.get, (NODES, SERVICES)) if each is not None]
         for subscription in (*lists, *self._topics.values()):
             if subscription.number == 0:
-                self._request(subscription, once=subscription.is_question)
+                self._request(subscription, once=subscription.is_one_shot)
         self._lists.update(each for each in lists if each.loaded)
 
     def _forget_addresses(self) -> None:
@@ -340,7 +344,7 @@ class Subscriptions:
                 return self._first_response(subscription, part, entries)
             subscription.parts, subscription.parts_size = [], 0
             if part.more and not subscription.is_early:  # a large response becomes a subscription, so that no further reader restarts it
-                subscription.is_question = False
+                subscription.is_one_shot = False
                 subscription.make_view()
         size = sum(map(weight, entries))
         subscription.parts += entries
@@ -477,7 +481,7 @@ class Subscriptions:
     def _request(self, subscription: TopicSubscription, *, once: bool) -> None:
         """Requests a topic from the server, instead of an earlier request."""
         self._unsubscribe(subscription)
-        subscription.is_question = once
+        subscription.is_one_shot = once
         if not once:
             subscription.make_view()
             self.changes += 1
@@ -496,7 +500,7 @@ class Subscriptions:
         if self.token_of(subscription.topic, subscription.refused) in ("", subscription.token):
             return False
         reloads_at = subscription.reloads_at if subscription.live_at is None else self.clock()
-        self._request(subscription, once=subscription.is_question)
+        self._request(subscription, once=subscription.is_one_shot)
         subscription.reloads_at = reloads_at
         return True
 
@@ -510,7 +514,7 @@ class Subscriptions:
         subscription.offered = has_state and view.history == self.history.name and view.index > 0
         index, cluster_id = (view.index, self.cluster_id) if subscription.offered else (0, "")
         token = subscription.token = self.token_of(subscription.topic, subscription.refused)
-        once, may_share = subscription.is_question, subscription.may_share and bool(subscription.topic.visible_set)
+        once, may_share = subscription.is_one_shot, subscription.may_share and bool(subscription.topic.visible_set)
         subscription.may_share, subscription.is_early = True, once and self.history.awaited > 0
         limit = 0 if subscription.loaded else self._room.view_bytes
         if not (once and self.fresh_responses) or subscription.is_early:  # only a barrier reveals whether the log was rolled back
@@ -549,7 +553,7 @@ class Subscriptions:
         return self._live(subscription)
 
     def _live(self, subscription: TopicSubscription) -> TopicSubscription:
-        subscription.live_at, subscription.is_question, subscription.refused = next(self._positions), False, ()
+        subscription.live_at, subscription.is_one_shot, subscription.refused = next(self._positions), False, ()
         subscription.is_early = False
         self.confirmations.confirm(subscription)
         if subscription.reloads_at is not None:  # it has resumed with another token; stale reads may have waited for that
@@ -561,7 +565,7 @@ class Subscriptions:
     def _answered(self, subscription: TopicSubscription, index: int, *, is_fresh: bool) -> TopicSubscription | None:
         """Completes a one-shot read, and caches its view. ``index`` is the index of the response. Returns None if the read must be sent
         again."""
-        if not subscription.is_question:
+        if not subscription.is_one_shot:
             raise Resync(f"{subscription.topic} was answered once where that was not asked")
         if subscription.is_early and not (self.history.awaited and len(subscription.view)):
             self._postpone(subscription)
@@ -587,7 +591,7 @@ class Subscriptions:
         lists, so only keys and sessions qualify."""
         if subscription.pins or self.clock() - subscription.last_used < UNREAD_S:
             return False
-        return self.takes_questions or subscription.topic.kind in KEYS_AND_SESSIONS
+        return self.supports_one_shot_reads or subscription.topic.kind in KEYS_AND_SESSIONS
 
     def _refuse(self, subscription: TopicSubscription, error: Busy) -> None:
         self._room.note_refusal(subscription.topic, error, self.clock())
@@ -610,7 +614,7 @@ class Subscriptions:
             self.confirmations.confirm(subscription)
         self._unsubscribe(subscription)
         if subscription.loaded:
-            subscription.loaded, subscription.kept_at, subscription.questions = False, subscription.last_used, 0
+            subscription.loaded, subscription.kept_at, subscription.one_shot_count = False, subscription.last_used, 0
             if subscription.topic.kind in NAMED:
                 self.confirmations.released(subscription)
         if subscription.kept_at is not None and subscription.topic.kind in NAMED:

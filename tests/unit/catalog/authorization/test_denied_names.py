@@ -4,8 +4,8 @@ import pytest
 
 from rostra.catalog.agentless.node_view import NodeView
 from rostra.catalog.authorization.command_permissions import check_command
+from rostra.common.access.authorization_checks import parse_authorization_check
 from rostra.common.access.caller import ReportingCaller
-from rostra.common.access.questions import parse_question
 from rostra.common.agent_api.guard import Guard
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node
 from rostra.common.model.changes import CommandGroup
@@ -59,9 +59,9 @@ def test_the_agent_api_and_explanations_follow_the_same_rule():
     denied = caller(EVERYTHING + rule('service "db"') + rule('key "db"'))
     with pytest.raises(PermissionDenied):
         Guard(denied).register_service(NodeView(Book().state.store, Node("a", "")), service("DB"), ())
-    verdict = parse_question("service", "write", "DB").ask(denied.permissions)
+    verdict = parse_authorization_check("service", "write", "DB").ask(denied.permissions)
     assert (verdict.allowed, verdict.rule) == (False, rule('service "db"').strip())
-    assert parse_question("key", "write", "DB").ask(denied.permissions).allowed
+    assert parse_authorization_check("key", "write", "DB").ask(denied.permissions).allowed
 
 
 def test_report_mode_only_reports_another_spelling():

@@ -159,6 +159,6 @@ async def test_a_server_that_lags_confirms_a_name_that_it_lacks_and_tells_only_a
     async with catalogs() as both:
         notices, role = [], both.east[0].role
         index = role.driver.state.applied_index + 1
-        role.stream_servicer.questions.confirm(kept_responses.Keeper(notices.append), 7, DB, index)
+        role.stream_servicer.one_shot_reads.confirm(kept_responses.Keeper(notices.append), 7, DB, index)
         await write(both, primary("a", "10.0.0.1"), *CHANGES["moved"])
         assert notices == [KeptNotice(7, is_confirmed=True), KeptNotice(7, index + 1)]

@@ -8,8 +8,8 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog.streams import backlog
+from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.access.levels import Level, Resource
-from rostra.common.access.questions import Question
 from rostra.common.model.access import AccessKind, RemoveAccess, SetAccess, digest
 from rostra.common.role_clients.catalog_stream import NumberedWrite, prepare_write
 from rostra.common.rpc.caller import TOKEN
@@ -95,7 +95,7 @@ async def test_a_round_does_not_cover_a_write_that_arrived_after_it(world):
 async def test_so_does_the_check_for_the_ports_of_gossip_and_consensus(world):
     TOKEN.set(await token(world, 'operator = "write"'))
     with pytest.raises(PermissionDenied):
-        await revoke_before(world, world.access.explain([Question(Resource.OPERATOR, Level.WRITE, "")]))
+        await revoke_before(world, world.access.explain([AuthorizationCheck(Resource.OPERATOR, Level.WRITE, "")]))
 
 
 async def test_so_does_the_new_value_of_an_elected_candidate(world):

@@ -10,7 +10,7 @@ import pytest
 
 from rostra.errors import NoLeader
 from rostra.gateway.console import pages
-from rostra.gateway.console.first import first_question
+from rostra.gateway.console.first import initial_request
 from rostra.gateway.console.pages import Console
 from rostra.gateway.http.browsers import WebPages
 from rostra.gateway.http.response import HttpResponse, StreamedResponse, json_response, text_response
@@ -40,7 +40,7 @@ from rostra.gateway.settings import ConsoleSettings, GatewaySettings
 )
 def test_each_page_begins_with_one_list(address: str, asked: str | None) -> None:
     path, _, query = address.partition("?")
-    question = first_question(path, query, "dc1")
+    question = initial_request(path, query, "dc1")
     assert (f"{question.list}?{question.query}" if question.list else None) == asked
 
 

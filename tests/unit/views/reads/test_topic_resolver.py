@@ -21,7 +21,7 @@ WEB = Topic(TopicKind.SERVICE, "web")
 def subscriptions() -> Subscriptions:
     subscriptions = Subscriptions(itertools.count(1), max_topics=100, idle_s=600.0)
     subscriptions.open(CLUSTER)
-    subscriptions.takes_questions = False
+    subscriptions.supports_one_shot_reads = False
     node = Entry(node_key("Foo"), 5, Node("Foo", "127.0.0.1", NODE_ID))
     subscriptions.snapshot(SnapshotPart(subscriptions.get_or_add(NODES, 0.0).number, 5, (node,)))
     subscriptions.snapshot(
@@ -81,5 +81,5 @@ def test_checks_are_subscribed_on_demand(subscriptions: Subscriptions) -> None:
 
 @pytest.mark.parametrize(("asked", "name"), [("WEB", "web"), ("", NO_NAME), ("\udcff", NO_NAME), ("x" * 70_000, NO_NAME)], ids=range(4))
 def test_a_server_that_takes_questions_gets_any_name_that_can_be_sent(subscriptions: Subscriptions, asked: str, name: str) -> None:
-    subscriptions.takes_questions = True
+    subscriptions.supports_one_shot_reads = True
     assert TopicResolver(subscriptions).find(Topic(TopicKind.SERVICE, asked), 0.0)[1].topic.name == name

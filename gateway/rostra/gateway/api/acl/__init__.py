@@ -5,16 +5,16 @@
 ``invitations``  invitations for new machines
 ``nodes``        the admitted nodes
 ``logins``       login and logout
-``questions``    authorization checks: what a token may do, and why
+``authorization_checks``    authorization checks: what a token may do, and why
 ``templates``    templated policies
 """
 
 from rostra.common.role_clients.access import AccessClient
 from rostra.gateway.api.acl.acl import AclEndpoints
+from rostra.gateway.api.acl.authorization_checks import AuthorizationEndpoints
 from rostra.gateway.api.acl.invitations import InvitationEndpoints
 from rostra.gateway.api.acl.logins import LoginEndpoints
 from rostra.gateway.api.acl.nodes import NodeEndpoints
-from rostra.gateway.api.acl.questions import QuestionEndpoints
 from rostra.gateway.api.acl.templates import TemplateEndpoints
 from rostra.gateway.api.base.route import Route, Table
 from rostra.gateway.api.base.subject import Context
@@ -28,4 +28,4 @@ def routes(context: Context, api: AccessClient, table: Table) -> list[Route]:
         NodeEndpoints(context, api),
         TemplateEndpoints(context, api),
     )
-    return [*(route for subject in subjects for route in subject.routes()), *QuestionEndpoints(context, api).routes(table)]
+    return [*(route for subject in subjects for route in subject.routes()), *AuthorizationEndpoints(context, api).routes(table)]

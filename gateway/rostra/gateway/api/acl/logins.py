@@ -73,7 +73,7 @@ class LoginEndpoints(AclSubject):
             Route("POST", "/v1/acl/logout", "Deletes a token that was created by a login.", self.logout, NO_PERMISSIONS, ("dc",)),
             oidc("GET", "/v1/acl/oidc/methods", "Lists the names of the auth methods that support browser login.", self.oidc_methods),
             oidc("POST", "/v1/acl/oidc/auth-url", "Returns the URL at which a user logs in.", self.auth_url, body=AuthUrlBody,
-                 is_question=True),
+                 is_read_only=True),
             oidc("POST", "/v1/acl/oidc/callback", "Exchanges a provider's authorization code for a token.", self.callback,
                  body=CallbackBody),
         ]  # fmt: skip

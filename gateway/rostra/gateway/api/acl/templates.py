@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.access.identities import TEMPLATES, VARIABLE, render
 from rostra.common.access.levels import Level, Resource
-from rostra.common.access.questions import Question
 from rostra.common.model.access import Policy
 from rostra.errors import BadRequest, PermissionDenied
 from rostra.gateway.api.acl.acl import AclSubject
@@ -47,7 +47,7 @@ class TemplateEndpoints(AclSubject):
             Route("GET", "/v1/acl/templated-policies", "Lists the templated policies.", self.list, ACL_READ),
             Route("GET", "/v1/acl/templated-policy/name/{name}", "Shows a templated policy.", self.get, ACL_READ),
             Route("POST", "/v1/acl/templated-policy/preview/{name}", "Previews the policy that a template generates.", self.preview,
-                  ACL_READ, body=VariablesBody, is_question=True),
+                  ACL_READ, body=VariablesBody, is_read_only=True),
         ]  # fmt: skip
 
     async def list(self, request: Request) -> HttpResponse:
@@ -71,7 +71,7 @@ class TemplateEndpoints(AclSubject):
         return self._json(request, acl_record(policy))
 
     async def _check(self, request: Request) -> None:
-        _, (verdict,) = await self._acl.explain([Question(Resource.ACL, Level.READ)])
+        _, (verdict,) = await self._acl.explain([AuthorizationCheck(Resource.ACL, Level.READ)])
         if not verdict.allowed:
             raise PermissionDenied("Permission denied")
 

@@ -16,7 +16,7 @@ from rostra.gateway.http.response import HttpError, HttpResponse
 
 PATH: Final = "/dns-query"
 MEDIA_TYPE: Final = "application/dns-message"
-MAX_QUESTION: Final = 65_535
+MAX_MESSAGE_BYTES: Final = 65_535
 
 
 class DnsOverHttps(Subject):
@@ -41,8 +41,8 @@ class DnsOverHttps(Subject):
         """The body is the message."""
         if request.headers.get("content-type", "").partition(";")[0].strip().lower() != MEDIA_TYPE:
             raise HttpError(415, f"Content-Type is not {MEDIA_TYPE}")
-        if len(request.body) > MAX_QUESTION:
-            raise HttpError(413, f"A DNS message has at most {MAX_QUESTION} bytes")
+        if len(request.body) > MAX_MESSAGE_BYTES:
+            raise HttpError(413, f"A DNS message has at most {MAX_MESSAGE_BYTES} bytes")
         return await self._answer(request.body, request)
 
     async def _answer(self, message: bytes, request: Request) -> HttpResponse:

@@ -75,7 +75,7 @@ class Route(Struct, frozen=True):
     read_shared_by: TopicKind | None = None
     """If set, tokens that may read the same records of this topic kind share what ``read`` returns. ``read`` must then check no permission,
     and must not depend on what a token may read of other kinds."""
-    is_question: bool = False
+    is_read_only: bool = False
     """Whether the route changes nothing, although its method is not GET."""
     is_queued: bool = False
     """Whether the route uses the write queue although its path is not in ``router.QUEUED_PATHS``, because it does so only at some
@@ -120,7 +120,7 @@ class Route(Struct, frozen=True):
             return None
         if self.rated is Rated.OPERATOR:
             return Operation.OPERATOR
-        if self.method != "GET" and not self.is_question:
+        if self.method != "GET" and not self.is_read_only:
             return Operation.WRITE
         parameters = Parameters(query.decode("latin-1"))
         if self.rated is Rated.UNLESS_CACHED and "cached" in parameters:

@@ -4,9 +4,9 @@ from unittest.mock import MagicMock
 import pytest
 
 from rostra.common.access import Level, Resource
-from rostra.common.access.questions import Question
+from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.listener.rates import Operation
-from rostra.gateway.api.acl.questions import is_permitted, permissions_of
+from rostra.gateway.api.acl.authorization_checks import is_permitted, permissions_of
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Parameters, Request, check_namespace
 from rostra.gateway.http.response import HttpError
@@ -17,7 +17,7 @@ TABLE, _ = build_table(MagicMock(), GatewaySettings())
 
 
 def questions(method: str, path: str, **names: str) -> list[Any]:
-    return [asked.question for asked in permissions_of(TABLE, method, path, "n1", names)]
+    return [asked.check for asked in permissions_of(TABLE, method, path, "n1", names)]
 
 
 def test_a_route_without_permissions_cannot_be_made():
@@ -62,15 +62,15 @@ def test_a_route_says_how_a_request_counts_for_the_rate_limits(method, path, que
 
 
 def test_the_name_is_taken_from_the_path():
-    assert questions("PUT", "/v1/kv/app/a%20b?cas=0") == [Question(Resource.KEY, Level.WRITE, "app/a b")]
-    assert questions("PUT", "/v1/kv/каша?cas=%31ж") == [Question(Resource.KEY, Level.WRITE, "каша")]
+    assert questions("PUT", "/v1/kv/app/a%20b?cas=0") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "app/a b")]
+    assert questions("PUT", "/v1/kv/каша?cas=%31ж") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "каша")]
     assert questions("GET", "/v1/acl/token/self") == []
-    assert questions("GET", "/v1/agent/self") == [Question(Resource.AGENT, Level.READ, "n1")]
-    assert questions("PUT", "/v1/agent/force-leave/n2") == [Question(Resource.OPERATOR, Level.WRITE)]
+    assert questions("GET", "/v1/agent/self") == [AuthorizationCheck(Resource.AGENT, Level.READ, "n1")]
+    assert questions("PUT", "/v1/agent/force-leave/n2") == [AuthorizationCheck(Resource.OPERATOR, Level.WRITE)]
 
 
 def test_a_recursive_deletion_needs_the_right_on_every_name():
-    assert questions("DELETE", "/v1/kv/app/?recurse") == [Question(Resource.KEY, Level.WRITE, "app/", is_prefix=True)]
+    assert questions("DELETE", "/v1/kv/app/?recurse") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "app/", is_prefix=True)]
 
 
 def test_a_read_of_several_entries_hides_those_without_the_right():
@@ -79,9 +79,9 @@ def test_a_read_of_several_entries_hides_those_without_the_right():
 
 
 def test_names_that_are_not_in_the_path_can_be_given():
-    every = Question(Resource.SERVICE, Level.WRITE, "", is_prefix=True)
+    every = AuthorizationCheck(Resource.SERVICE, Level.WRITE, "", is_prefix=True)
     assert questions("PUT", "/v1/agent/service/register") == [every]
-    assert questions("PUT", "/v1/catalog/register", service="web") == [Question(Resource.SERVICE, Level.WRITE, "web")]
+    assert questions("PUT", "/v1/catalog/register", service="web") == [AuthorizationCheck(Resource.SERVICE, Level.WRITE, "web")]
 
 
 def test_a_service_may_be_removed_with_the_right_on_its_node_or_on_itself():

@@ -11,7 +11,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions
 from rostra.errors import BadRequest
 
-MAX_QUESTIONS: Final = 64
+MAX_AUTHORIZATION_CHECKS: Final = 64
 """The maximum number of checks in one request."""
 
 
@@ -25,7 +25,7 @@ class Verdict(Struct, frozen=True):
     line: int = 0
 
 
-class Question(Struct, frozen=True):
+class AuthorizationCheck(Struct, frozen=True):
     """A check of whether ``level`` is granted on ``name``. With ``is_prefix``, it must be granted on every name that starts with ``name``;
     with ``is_any``, on at least one of those."""
 
@@ -45,7 +45,9 @@ class Question(Struct, frozen=True):
         return Verdict(decision.level >= self.level, decision.level, decision.policy, rule, line)
 
 
-def parse_question(resource: str, access: str, name: str = "", *, is_prefix: bool = False, is_any: bool = False) -> Question:
+def parse_authorization_check(
+    resource: str, access: str, name: str = "", *, is_prefix: bool = False, is_any: bool = False
+) -> AuthorizationCheck:
     """Parses a check in the form that ``/v1/internal/acl/authorize`` accepts. Raises ``BadRequest`` with Consul's texts."""
     try:
         kind = Resource(resource)
@@ -53,14 +55,14 @@ def parse_question(resource: str, access: str, name: str = "", *, is_prefix: boo
         raise BadRequest(f'Invalid ACL resource requested: "{resource}"', field="Resource") from None
     word = access.lower()
     if kind is Resource.KEY and word in ("write-prefix", "write-any"):  # Consul has no "write-any"
-        return Question(kind, Level.WRITE, name, is_prefix=word == "write-prefix", is_any=word == "write-any")
+        return AuthorizationCheck(kind, Level.WRITE, name, is_prefix=word == "write-prefix", is_any=word == "write-any")
     for level in kind.levels[1:]:
         if word == level.word:
-            return Question(kind, level, name, is_prefix, is_any)
+            return AuthorizationCheck(kind, level, name, is_prefix, is_any)
     raise BadRequest(f"Invalid access level for {resource} resource: {access}", field="Access")
 
 
-def check_number(questions: int) -> None:
+def check_number(count: int) -> None:
     """Raises ``BadRequest`` if a request has too many checks."""
-    if questions > MAX_QUESTIONS:
-        raise BadRequest(f"Refusing to process more than {MAX_QUESTIONS} authorizations at once")
+    if count > MAX_AUTHORIZATION_CHECKS:
+        raise BadRequest(f"Refusing to process more than {MAX_AUTHORIZATION_CHECKS} authorizations at once")

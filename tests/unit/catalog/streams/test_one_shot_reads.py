@@ -53,7 +53,7 @@ class Bench:
         self.upstreams = [Upstream("here", world.channel)]
         upstreams = FixedUpstreams(self.upstreams)
         upstreams.candidates = lambda: self.upstreams
-        near = world.role.stream_servicer.questions if is_near else None
+        near = world.role.stream_servicer.one_shot_reads if is_near else None
         self.hub = Hub(upstreams, IDENTITY, hold_s=60.0, down_policy=DownPolicy.KEEP, near_topics=near)
 
     def reader(self, secret: str = MANAGEMENT) -> LimitedReader:

@@ -23,7 +23,7 @@ LATE_S: Final = 0.125
 """A read continues in a task after one to two times this delay. That is before the shortest timeout of a read."""
 
 
-class Question(Struct, eq=False):
+class OneShotRead(Struct, eq=False):
     """One pending one-shot read."""
 
     asked: TopicSubscription
@@ -40,7 +40,7 @@ class Question(Struct, eq=False):
     """The time limit, unless the read is stale."""
 
 
-class Questions:
+class OneShotReads:
     """The pending one-shot reads of a hub.
 
     ``reading_of`` returns the result of a read after the server has responded, or None if the response is not fresh enough. ``go_on``
@@ -50,21 +50,21 @@ class Questions:
     def __init__(
         self,
         driver: WatchDriver,
-        reading_of: Callable[[Question], Reading | None],
-        go_on: Callable[[Question], Coroutine[Any, Any, Reading]],
+        reading_of: Callable[[OneShotRead], Reading | None],
+        go_on: Callable[[OneShotRead], Coroutine[Any, Any, Reading]],
     ) -> None:
         self._driver = driver
         self._reading_of = reading_of
         self._go_on = go_on
-        self._waiting: dict[asyncio.Future[None], Question] = {}
+        self._waiting: dict[asyncio.Future[None], OneShotRead] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self.is_stopped = False
 
-    def add(self, question: Question) -> None:
-        coming = self._driver.coming(question.asked)
-        question.asked.pins += 1
-        self._waiting[coming] = question
+    def add(self, read: OneShotRead) -> None:
+        coming = self._driver.coming(read.asked)
+        read.asked.pins += 1
+        self._waiting[coming] = read
         coming.add_done_callback(self._answered)
         if self._timer is None:
             self._timer = coming.get_loop().call_later(LATE_S, self._hand_over_late)
@@ -76,42 +76,42 @@ class Questions:
             self._timer.cancel()
 
     def _answered(self, coming: asyncio.Future[None]) -> None:
-        question = self._waiting.pop(coming)
+        read = self._waiting.pop(coming)
         try:
             coming.result()
-            reading = self._reading_of(question)
+            reading = self._reading_of(read)
         except RostraError as error:
-            self._end(question, error)
+            self._end(read, error)
             return
         if reading is None:
-            self._hand_over(question)
+            self._hand_over(read)
         else:
-            self._end(question, reading)
+            self._end(read, reading)
 
     def _hand_over_late(self) -> None:
         loop = asyncio.get_running_loop()
         latest = loop.time() - LATE_S
-        for coming in [each for each, question in self._waiting.items() if question.began <= latest and not each.done()]:
-            question = self._waiting.pop(coming)
-            self._driver.forget_coming(question.asked, coming)
-            self._hand_over(question)
+        for coming in [each for each, read in self._waiting.items() if read.began <= latest and not each.done()]:
+            read = self._waiting.pop(coming)
+            self._driver.forget_coming(read.asked, coming)
+            self._hand_over(read)
         self._timer = loop.call_later(LATE_S, self._hand_over_late) if self._waiting else None
 
-    def _hand_over(self, question: Question) -> None:
-        task = asyncio.create_task(self._finish(question), name="views: late question")
+    def _hand_over(self, read: OneShotRead) -> None:
+        task = asyncio.create_task(self._finish(read), name="views: late question")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _finish(self, question: Question) -> None:
+    async def _finish(self, read: OneShotRead) -> None:
         outcome: Reading | RostraError | None = None
         try:
-            outcome = await self._go_on(question)
+            outcome = await self._go_on(read)
         except RostraError as error:
             outcome = error
         finally:  # after an unexpected exception the outcome is None, so the caller reads again and reports it
-            self._end(question, outcome)
+            self._end(read, outcome)
 
-    def _end(self, question: Question, outcome: Reading | RostraError | None) -> None:
-        question.asked.pins -= 1
-        self._driver.subscriptions.give_up(question.asked)
-        question.tell(outcome)
+    def _end(self, read: OneShotRead, outcome: Reading | RostraError | None) -> None:
+        read.asked.pins -= 1
+        self._driver.subscriptions.give_up(read.asked)
+        read.tell(outcome)

@@ -11,8 +11,8 @@ from functools import partial
 
 from msgspec import UNSET, Struct, UnsetType, field
 
+from rostra.common.access.authorization_checks import AuthorizationCheck, Verdict, check_number, parse_authorization_check
 from rostra.common.access.levels import WHOLE
-from rostra.common.access.questions import Question, Verdict, check_number, parse_question
 from rostra.errors import BadRequest
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.logins import DECODING
@@ -76,15 +76,15 @@ class ExplanationRecord(Struct, rename="pascal"):
 class Asked(Struct, frozen=True):
     """A permission that a request needs, with the authorization check that the catalog runs for it."""
 
-    question: Question
+    check: AuthorizationCheck
     right: Right
 
 
-class QuestionEndpoints(AclSubject):
+class AuthorizationEndpoints(AclSubject):
     """The endpoints for authorization checks. The catalog makes the decisions."""
 
     def routes(self, table: Table) -> Sequence[Route]:
-        route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), is_question=True)
+        route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), is_read_only=True)
         return [
             route("POST", "/v1/internal/acl/authorize", "Checks the token's permissions.", self.authorize, body=QuestionBody, is_list=True),
             route("PUT", "/v1/acl/explain", "Explains what a token may do with a request.", partial(self.explain, table), body=ExplainBody),
@@ -95,10 +95,10 @@ class QuestionEndpoints(AclSubject):
         asked = decode_body(request.body, list[QuestionBody], DECODING)
         try:
             check_number(len(asked))
-            questions = [parse_question(each.resource, each.access, each.segment) for each in asked]
+            checks = [parse_authorization_check(each.resource, each.access, each.segment) for each in asked]
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
-        _, verdicts = await self._asked(request).explain(questions, "")
+        _, verdicts = await self._asked(request).explain(checks, "")
         responses = [
             AnswerRecord(each.resource, each.segment or UNSET, each.access, verdict.allowed)
             for each, verdict in zip(asked, verdicts, strict=True)
@@ -109,7 +109,7 @@ class QuestionEndpoints(AclSubject):
         """Explains what a token may do with a request. Naming another token by its accessor ID needs acl:read."""
         wish = decode_body(request.body, ExplainBody, DECODING)
         permissions = permissions_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
-        accessor_id, verdicts = await self._asked(request).explain([right.question for right in permissions], wish.token)
+        accessor_id, verdicts = await self._asked(request).explain([right.check for right in permissions], wish.token)
         decisions = [_decision(right, verdict) for right, verdict in zip(permissions, verdicts, strict=True)]
         allowed = is_permitted(permissions, [verdict.allowed for verdict in verdicts])
         return self._json(request, ExplanationRecord(accessor_id, allowed, decisions))
@@ -137,7 +137,7 @@ def _asked(permissions: Sequence[Right], tail: str, node: str, names: Mapping[st
             if right.resource.value not in names:
                 continue
             name, is_prefix = names[right.resource.value], False
-        yield Asked(Question(right.resource, right.level, name, is_prefix and right.resource not in WHOLE), right)
+        yield Asked(AuthorizationCheck(right.resource, right.level, name, is_prefix and right.resource not in WHOLE), right)
 
 
 def is_permitted(permissions: Sequence[Asked], allowed: Sequence[bool]) -> bool:
@@ -148,7 +148,7 @@ def is_permitted(permissions: Sequence[Asked], allowed: Sequence[bool]) -> bool:
 
 
 def _decision(asked: Asked, verdict: Verdict) -> DecisionRecord:
-    question = asked.question
+    question = asked.check
     return DecisionRecord(
         resource=question.resource.value,
         name=question.name,

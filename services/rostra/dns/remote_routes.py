@@ -24,7 +24,7 @@ class RemoteDatacenter(Struct, Generic[R]):
     """The value of ``Freshness.turn`` when ``responder`` was looked up. The responder is valid until that value changes."""
 
 
-class RemoteQuestions(Generic[R]):
+class RemoteRoutes(Generic[R]):
     """Maps queries to their datacenters. ``responder_for`` returns the up-to-date responder of a datacenter, or raises ``NoPath``."""
 
     def __init__(self, responder_for: Callable[[str], R | None]) -> None:

@@ -28,7 +28,7 @@ class SendPacked(SendPart, frozen=True):
     """A response about a service whose entries are in rostra's compact encoding (``pack``) instead of protobuf."""
 
 
-class Questions:
+class OneShotReads:
     """Serves the one-shot reads that arrive on Watch streams, and implements ``NearTopics`` for the hub of this process."""
 
     def __init__(self, parts: CatalogParts) -> None:
