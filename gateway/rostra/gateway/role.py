@@ -48,7 +48,7 @@ class GatewayRole:
             datacenters=backends.datacenters,
         )
         self.listener = HttpListener(
-            self.table, self._reads, backends.keys, settings, guard, rates, backends.near, traffic, read_hint=backends.read_hint
+            self.table, self._reads, backends.keys, settings, guard, rates, backends.in_process_reads, traffic, read_hint=backends.read_hint
         )
         self._sockets = Sockets(self.listener, settings, tls, ports, on_wait)
         self._started = False

@@ -81,8 +81,8 @@ def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Ass
             groups.setdefault((instance.zone, instance.weight), []).append(instance)
         else:
             unusable.append((instance, f"the service has more than {MAX_ENDPOINTS} endpoints"))
-    is_near_enough = bool(zone) and _suffices(zone, matching, groups)
-    localities = [_locality(group_key, groups[group_key], int(is_near_enough and group_key[0] != zone)) for group_key in sorted(groups)]
+    prefers_own_zone = bool(zone) and _suffices(zone, matching, groups)
+    localities = [_locality(group_key, groups[group_key], int(prefers_own_zone and group_key[0] != zone)) for group_key in sorted(groups)]
     return Assignment(envoy.ClusterLoadAssignment(cluster_name=name, endpoints=localities), unusable)
 
 

@@ -77,7 +77,7 @@ from rostra.catalog.queries.servicer import QueryServicer
 from rostra.catalog.selection.small import SmallReads
 from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.write_service import ClientWrites, NearWriter, OpenWriter
+from rostra.catalog.serving.write_service import ClientWrites, InProcessWriter, OpenWriter
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.catalog.sessions.renewals import SessionRenewals
 from rostra.catalog.sessions.servicer import SessionServicer
@@ -297,8 +297,8 @@ class CatalogRole:
             cluster_secrets=self._cluster_secrets,
             seal_to=settings.seal_to,
         )
-        self.near_writer: CatalogWriter = (
-            NearWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else OpenWriter(self.writes)
+        self.in_process_writer: CatalogWriter = (
+            InProcessWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else OpenWriter(self.writes)
         )
 
     def _connect_link(self, link: OutgoingLink, address: str) -> aio.Channel:
@@ -317,7 +317,7 @@ class CatalogRole:
         self.link_reader = LinkReader(parts, self.outgoing_links, self._settings.max_outgoing_links)
         self.small_reads = SmallReads(parts)
         self.stream_servicer = CatalogStreamServicer(parts, self._links.hindrance)
-        self.near_lists = self.stream_servicer.lists.large_reads
+        self.in_process_lists = self.stream_servicer.lists.large_reads
         agentless, heartbeats = self._settings.agentless, self.stream_servicer.heartbeats
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members, heartbeats, agentless)
         timers = VirtualTimers(agentless.check_update_interval_s, self._rng, time.time_ns)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.nearness import distances_from
+from rostra.common.model.distance import distances_from
 from rostra.dns.core.choices import Distance
 from rostra.errors import RostraError
 

@@ -111,16 +111,16 @@ class Responder:
         self.remote_routes.clear()
         core.finds_addresses = lambda: self._reader.finds_addresses
         self._unusable = core.unusable
-        self.prefer_near(self._distance)
+        self.set_distances(self._distance)
         self.settings = core.settings
         self._recursion = recursion
         self.rate_limit = RateLimit(core.settings.response_rate_limit) if core.settings.response_rate_limit else None
         self.freshness.configure(self.settings)
 
-    def prefer_near(self, distance: Distance | None) -> None:
+    def set_distances(self, distance: Distance | None) -> None:
         """Sets the distances to other nodes. They are used if ``nearest_first`` is set."""
         self._distance = distance
-        self.core.prefer_near(distance if self.core.settings.nearest_first else None)
+        self.core.set_distances(distance if self.core.settings.nearest_first else None)
 
     def try_answer(self, message: bytes, transport: Transport, client: str, *, alone: bool = True) -> Outcome:
         """Tries to respond without waiting. Returns the response, None if none is due, or what must be fetched first.

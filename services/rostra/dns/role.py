@@ -48,19 +48,19 @@ class DnsRole:
         *,
         source: random.Random | None = None,
         datacenters: DatacenterReaders | None = None,
-        near: NodeDistances | None = None,
+        distances: NodeDistances | None = None,
         for_callers: Readers | None = None,
         queries: QueryRunner | None = None,
         ports: Ports = OWN_PORTS,
         knows_token: Callable[[], bool] = lambda: True,
         first_lookups: FirstLookups | None = None,
     ) -> None:
-        """``near`` supplies the distances for the setting ``nearest_first``. ``for_callers`` reads with the permissions of the current
+        """``distances`` supplies the distances for the setting ``nearest_first``. ``for_callers`` reads with the permissions of the current
         caller's token; if it is None, every caller may see what the role sees. Without ``queries``, names of prepared queries do not exist.
         ``knows_token`` returns whether the permissions of ``reader``'s token are known."""
         self._knows_token = knows_token
         self._queries = queries
-        self._near = near
+        self._distances = distances
         self._reader = reader
         self._source = source or random.Random()
         self._datacenters = datacenters
@@ -98,9 +98,9 @@ class DnsRole:
         async with asyncio.TaskGroup() as tasks:
             self._responder.tasks = tasks
             metrics.PENDING.set_function(lambda: self._responder.pending)
-            if self._near is not None:
+            if self._distances is not None:
                 tasks.create_task(
-                    self._near.run(lambda: self._responder.settings.nearest_first, self._responder.prefer_near), name="dns: near"
+                    self._distances.run(lambda: self._responder.settings.nearest_first, self._responder.set_distances), name="dns: near"
                 )
             tasks.create_task(self._forget_unused(), name="dns: cache")
             try:

@@ -70,7 +70,7 @@ from rostra.views.failover.home import Home
 from rostra.views.failover.upstreams import Upstream, Upstreams
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
-from rostra.views.reader import CatalogWriter, NearTopics, Reading, Tell
+from rostra.views.reader import CatalogWriter, InProcessTopics, Reading, Tell
 from rostra.views.reads.node_names import NodeNames
 from rostra.views.reads.one_shot_reads import LATE_S, OneShotRead, OneShotReads
 from rostra.views.reads.topic_resolver import Found, TopicResolver
@@ -93,7 +93,7 @@ MAX_IN_LINE_S: Final = 60.0
 CATCH_UP_S: Final = 1.0
 """How long an applied write waits until the views of this process show it. A busy machine needs a part of this time; views without a server
 need all of it."""
-NEAR_TURNS: Final = 20
+IN_PROCESS_TURNS: Final = 20
 """Event loop iterations within which a message from an in-process catalog arrives. The next message may take a second."""
 WORD_S: Final = 0.050
 """How long an applied write waits for the next messages of the Watch stream, which usually bring the views far enough. After that, it sends
@@ -108,7 +108,8 @@ class Hub:
     - ``upstreams`` lists the catalogs that the hub may connect to. ``home`` is the one to use whenever it works.
     - ``role`` is the hub's name in the Hello message that opens each stream.
     - ``datacenter`` names a remote datacenter, to which the catalogs then forward the streams.
-    - ``near`` and ``near_topics`` are direct interfaces to a catalog in this process: for writes, and for reads of one service or node.
+    - ``in_process_writer`` and ``in_process_topics`` are direct interfaces to a catalog in this process: for writes, and for reads of one
+      service or node.
     - ``down_policy`` is None if this process has no ``acl`` block. With ``report_only``, it has one, but also accepts a catalog without
       access control. With ``expects_tokens``, access control counts as on until a catalog says otherwise.
     - ``translate`` rewrites each entry before a view stores it.
@@ -129,8 +130,8 @@ class Hub:
         down_policy: DownPolicy | None = None,
         report_only: bool = False,
         expects_tokens: bool = False,
-        near: CatalogWriter | None = None,
-        near_topics: NearTopics | None = None,
+        in_process_writer: CatalogWriter | None = None,
+        in_process_topics: InProcessTopics | None = None,
         rng: random.Random | None = None,
         translate: Callable[[Entry], Entry] | None = None,
         hint: HintReader | None = None,
@@ -148,8 +149,8 @@ class Hub:
         if home is not None:  # in a large cluster, rarer heartbeats would hide a hung catalog for more than 10 s
             limits = replace(limits, idle_report_s=IDLE_REPORT_S)
         self._limits = limits
-        self._near = near
-        self._near_topics = near_topics
+        self._in_process_writer = in_process_writer
+        self._in_process_topics = in_process_topics
         self.population = upstreams.population
         rng = rng or random.Random()
         self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng, hint=hint, home=self.home)
@@ -231,7 +232,7 @@ class Hub:
 
     @property
     def changes(self) -> int:
-        near_index = self._near_topics.applied_index if self._near_topics is not None else 0
+        near_index = self._in_process_topics.applied_index if self._in_process_topics is not None else 0
         return self._subscriptions.changes + self.callers.changes + near_index
 
     @property
@@ -314,7 +315,7 @@ class Hub:
             if source is None and (name := self._name_in(topics)) is not None:
                 source = None if name is topic else self._subscriptions.get(name, now)
                 if source is None:
-                    return self._peek_near(name, barrier, now)
+                    return self._peek_in_process(name, barrier, now)
             view, source = (source.view, source) if source is not None else self._find(topic, now)
             if source.loaded and (not self._lacks_write(source, now) if barrier is None else self._subscriptions.covers(barrier, source)):
                 views.append(view)
@@ -352,14 +353,14 @@ class Hub:
         """Returns the topic for a one-shot read if ``topics`` is a single service or node, otherwise None."""
         return self._resolver.name_of(topics[0]) if len(topics) == 1 else None
 
-    def _peek_near(self, name: Topic, barrier: Barrier | None, now: float) -> Reading | None:
+    def _peek_in_process(self, name: Topic, barrier: Barrier | None, now: float) -> Reading | None:
         """Reads one service or node directly from the catalog in this process. Returns None if the stream must be used instead."""
         subscriptions = self._subscriptions
-        if self._near_topics is None or not self._watch_driver.is_near or subscriptions.history.awaited:
+        if self._in_process_topics is None or not self._watch_driver.is_in_process or subscriptions.history.awaited:
             return None
         if barrier is not None and not subscriptions.is_of_stream(barrier):
             return None
-        view = subscriptions.read_near(name, self._near_topics, now)
+        view = subscriptions.read_in_process(name, self._in_process_topics, now)
         return None if view is None else self._reading((view,), barrier)
 
     def ask(self, topic: Topic, tell: Tell, consistency: Consistency = Consistency.STALE) -> bool:
@@ -376,7 +377,7 @@ class Hub:
         return True
 
     def subscribe(self, topics: Sequence[Topic]) -> None:
-        if not self._reads_near and (name := self._name_in(topics)) is not None:
+        if not self._reads_in_process and (name := self._name_in(topics)) is not None:
             with contextlib.suppress(Busy):  # the read reports it
                 self._find(name, self._loop.time())
 
@@ -389,11 +390,11 @@ class Hub:
     @property
     def _needs_no_barrier(self) -> bool:
         """Whether a one-shot read can carry its consistency. With an in-process catalog, a barrier and a direct call cost less."""
-        return self._watch_driver.answers_fresh and not self._reads_near
+        return self._watch_driver.answers_fresh and not self._reads_in_process
 
     @property
-    def _reads_near(self) -> bool:
-        return self._near_topics is not None and self._watch_driver.is_near
+    def _reads_in_process(self) -> bool:
+        return self._in_process_topics is not None and self._watch_driver.is_in_process
 
     def _start_one_shot_read(
         self, name: Topic, tell: Tell, consistency: Consistency, barrier: Barrier | None, began: float, timeout_s: float
@@ -493,8 +494,8 @@ class Hub:
 
     async def show(self, index: int) -> None:
         """Waits briefly until the views show the write with this log index."""
-        if self._watch_driver.is_near:
-            for _ in range(NEAR_TURNS):
+        if self._watch_driver.is_in_process:
+            for _ in range(IN_PROCESS_TURNS):
                 await asyncio.sleep(0)
                 if self.shows(index):
                     return
@@ -514,9 +515,9 @@ class Hub:
     async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> int:
         """Writes directly to an in-process catalog if possible, otherwise over the Write stream."""
         deadline = self._loop.time() + timeout_s
-        if self._near is not None and not self.callers.refusal:
+        if self._in_process_writer is not None and not self.callers.refusal:
             try:
-                return await self._near.write(command, request_id=request_id, timeout_s=timeout_s)
+                return await self._in_process_writer.write(command, request_id=request_id, timeout_s=timeout_s)
             except NoLeader:
                 pass  # nothing was done; the stream tries again while there is time
         return await self._write_driver.write(prepare_write(command, request_id), deadline - self._loop.time())
@@ -690,7 +691,7 @@ class Hub:
         valid_at = None if kept is None else self._subscriptions.confirmations.valid_at(kept)
         if kept is None or valid_at is None or not len(kept.view) or not self._may_still_see(kept):
             return None
-        if self._near_topics is not None and self._near_topics.version(name)[0] > kept.view.index:
+        if self._in_process_topics is not None and self._in_process_topics.version(name)[0] > kept.view.index:
             return None
         contact, age_ms = self.contact, round((self._loop.time() - valid_at) * 1000)
         contact = replace(contact, known_leader=False, last_contact_ms=max(contact.last_contact_ms, age_ms))

@@ -118,7 +118,7 @@ class BarrierReader(Reader, Protocol):
         ...
 
 
-class NearTopics(Protocol):
+class InProcessTopics(Protocol):
     """The catalog of this process, for reads of one service or node. Their names are in lower case."""
 
     @property

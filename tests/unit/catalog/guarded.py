@@ -79,4 +79,4 @@ async def on_stream(world: World, command: Command, *, request_id: bytes = b"") 
 
 async def in_process(world: World, command: Command, *, request_id: bytes = b"") -> int:
     """Writes as the roles in the catalog's process do. The unary methods take the same way."""
-    return await world.role.near_writer.write(command, request_id=request_id)
+    return await world.role.in_process_writer.write(command, request_id=request_id)

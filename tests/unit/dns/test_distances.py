@@ -41,13 +41,13 @@ def scattered() -> Catalog:
 def test_the_nearest_come_first_and_those_that_are_nowhere_last() -> None:
     asker = Asker(scattered())
     far = {"n3": 0.001, "n1": 0.002, "n4": 0.003, "n0": 0.004}
-    asker.core.prefer_near(lambda node: far.get(node, float("inf")))
+    asker.core.set_distances(lambda node: far.get(node, float("inf")))
     for _ in range(5):
         answer = asker.records("web.service.consul")
         assert [line.rpartition(".")[2] for line in answer] == ["3", "1", "4", "0", "2"]
         assert [line.rpartition(".")[2] for line in asker.records("web.service.consul", edns=None)] == ["3", "1", "4"]
         assert "n3.node" in asker.records("web.service.consul", "SRV")[0]
-    asker.core.prefer_near(None)
+    asker.core.set_distances(None)
     assert len({asker.records("web.service.consul")[0] for _ in range(50)}) > 1
 
 
@@ -76,7 +76,7 @@ class Pool:
 async def test_distances_are_those_of_this_node_and_follow_the_coordinates() -> None:
     pool, catalog = Pool(), scattered()
     settings = DnsSettings(addresses=(HOST,), port=0, nearest_first=True)
-    role = DnsRole(catalog, settings, source=random.Random(1), near=NodeDistances("here", pool, refresh_s=0.01))
+    role = DnsRole(catalog, settings, source=random.Random(1), distances=NodeDistances("here", pool, refresh_s=0.01))
     await role.start()
     task = asyncio.create_task(role.run())
 

@@ -51,7 +51,7 @@ class World:
             IDENTITY,
             hold_s=hold_s,
             limits=limits or HubLimits(),
-            near=near,
+            in_process_writer=near,
             rng=random.Random(1),
             hint=hint,
         )

@@ -499,5 +499,5 @@ def test_direct_reads_follow_the_catalog_and_record_its_place_for_the_next_serve
     subscriptions.open(CLUSTER)
     for index in (10, 10, 11, 11):
         near.position = LogPosition(index, 500)
-        assert subscriptions.read_near(WEB, near, 0.0).get("a") == entry("a", index)
+        assert subscriptions.read_in_process(WEB, near, 0.0).get("a") == entry("a", index)
         assert subscriptions.history.position == near.position

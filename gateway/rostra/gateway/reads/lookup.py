@@ -54,7 +54,7 @@ class Lookup(Struct, frozen=True):
     """Joins the encoded rows into the response body."""
     whole: Callable[[Views], bytes] | None = None
     """A faster way to render the same body, for a read without conditions."""
-    nearness: bool = False
+    supports_near: bool = False
     """Whether ``?near`` sorts the response."""
     is_heavy: bool = False
     """Whether a long response is slow to render after every change, and so always needs time slices. Otherwise only its first rendering is
@@ -82,6 +82,6 @@ class Lookup(Struct, frozen=True):
 
     def put_together(self, views: Views, rows: list[Row], near: Callable[[str], float] | None = None) -> bytes:
         """Builds the response body from the selected rows, sorted by ``near`` if given."""
-        if near is not None and self.nearness:
+        if near is not None and self.supports_near:
             rows.sort(key=lambda row: near(row.node))
         return self.shape(views, [row.encoded for row in rows])

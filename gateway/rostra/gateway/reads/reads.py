@@ -25,7 +25,7 @@ from typing import Final, TypeAlias
 
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.nearness import distances_from
+from rostra.common.model.distance import distances_from
 from rostra.common.model.selections import ListedTopic
 from rostra.common.role_clients import catalog
 from rostra.common.role_clients.topic_lists import TopicListClient

@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 from rostra.common.listener.rates import Rates
 from rostra.common.loop.time_slices import TurnLimit
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.small_reads import NearReads
+from rostra.common.model.small_reads import InProcessReads
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.gateway import metrics
 from rostra.gateway.api.base.route import Table
@@ -73,7 +73,7 @@ class HttpListener:
         settings: GatewaySettings,
         guard: Guard | None = None,
         rates: Rates | None = None,
-        near: NearReads | None = None,
+        in_process: InProcessReads | None = None,
         traffic: Traffic | None = None,
         *,
         read_hint: Callable[[], object],
@@ -90,7 +90,7 @@ class HttpListener:
         self.date = Date()
         self.last_responses = LastResponses(self.date, self.rules.headers)
         self.batches = {each: Batch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
-        self.plain_reads = PlainReads(reads, keys, near, self.spawn, read_hint)
+        self.plain_reads = PlainReads(reads, keys, in_process, self.spawn, read_hint)
         self.parking = Parking(reads, self.spawn)
         self.bursts = TurnLimit(QUERIES_IN_A_TURN)
         self.excess_bytes = 0
@@ -98,7 +98,7 @@ class HttpListener:
         self.request_log = RequestLog()
         self.refusal_log = RefusalLog()
         at_once = AtOnce(self.plain_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
-        self.memo = Memo(self.router.head, None if near is None else at_once)
+        self.memo = Memo(self.router.head, None if in_process is None else at_once)
         self.answered = dict.fromkeys(metrics.WAYS, 0)
         """Requests served on each read path since the last sweep, which adds them to the metrics."""
         self.traffic = traffic or Traffic()

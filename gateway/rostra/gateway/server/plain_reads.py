@@ -23,7 +23,7 @@ from rostra.common.loop.time_slices import begin_request, may_begin_request
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.keys import rule_name, rule_prefix
-from rostra.common.model.small_reads import FoundEntries, NearReads
+from rostra.common.model.small_reads import FoundEntries, InProcessReads
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.caller import acting_for
@@ -82,20 +82,20 @@ behind them."""
 
 
 class PlainReads:
-    """The small reads of one listener. ``near`` is the catalog, if it is in this process."""
+    """The small reads of one listener. ``in_process`` is the catalog, if it is in this process."""
 
     def __init__(
         self,
         reads: Reads,
         keys: KeyValueClient,
-        near: NearReads | None,
+        in_process: InProcessReads | None,
         spawn: Callable[[Coroutine[Any, Any, None]], object],
         read_hint: Callable[[], object],
     ) -> None:
         self._reads = reads
         self._reader = reads.reader
         self._keys = keys
-        self._near = near
+        self._in_process = in_process
         self._spawn = spawn
         self._filling: dict[_Line, _Batch] = {}
         """The next batch of each queue that has a call in progress."""
@@ -113,17 +113,17 @@ class PlainReads:
     def name_now(self, form: NameForm, name: str, secret: str, permissions: TokenPermissions) -> HttpResponse | None:
         """Returns the response to the first read of a service or node, if the catalog in this process can serve it synchronously. A stale
         read is left to the views: they may lag behind the catalog, and a later read must not return an older state."""
-        near, first_reads = self._near, self._reads.first_reads
+        in_process, first_reads = self._in_process, self._reads.first_reads
         topic = Topic(form.kind, name, permissions.visible.get(form.kind, ""))
         if (
-            near is None
+            in_process is None
             or first_reads.was_read(topic)
             or form.consistency is Consistency.STALE
             or not self._is_plain(form, topic, permissions)
         ):
             return None
-        contact = near.fresh_now(form.consistency)
-        found = contact and near.select(Topic(form.kind, name.lower()), secret)
+        contact = in_process.fresh_now(form.consistency)
+        found = contact and in_process.select(Topic(form.kind, name.lower()), secret)
         if contact is None or not isinstance(found, FoundEntries) or not (len(found.entries) <= SMALL or may_begin_request()):
             return None
         view = first.OneShotView(topic, index=found.index, entries=found.entries)
@@ -134,7 +134,7 @@ class PlainReads:
         return response
 
     def _read_name(self, cycle: Asker, form: NameForm, secret: str, permissions: TokenPermissions) -> bool:
-        if self._near is None:
+        if self._in_process is None:
             topic = Topic(form.kind, cycle.head.tail, permissions.visible.get(form.kind, ""))
             tell = partial(self._told, cycle, form, topic, permissions)
             return self._is_plain(form, topic, permissions) and self._reader.ask(topic, tell, form.consistency)
@@ -193,11 +193,11 @@ class PlainReads:
 
     def keys_now(self, form: KeyForm, name: bytes, secret: str) -> HttpResponse | None:
         """Returns the response if the catalog in this process can serve it synchronously, and otherwise None."""
-        near = self._near
-        if near is None or (form.is_list and not may_begin_request()) or (contact := near.fresh_now(form.consistency)) is None:
+        in_process = self._in_process
+        if in_process is None or (form.is_list and not may_begin_request()) or (contact := in_process.fresh_now(form.consistency)) is None:
             return None
         wanted = form.wanted(name)
-        if not isinstance(found := near.select(wanted, secret), FoundKey):
+        if not isinstance(found := in_process.select(wanted, secret), FoundKey):
             return None
         count_request()
         return form.answer(wanted, found, contact)
@@ -207,7 +207,7 @@ class PlainReads:
         if name is None or not (name or form.is_list):
             return False
         needs_span = cycle.trace and is_recording()
-        if self._near is not None and not needs_span and (response := self.keys_now(form, name, secret)) is not None:
+        if self._in_process is not None and not needs_span and (response := self.keys_now(form, name, secret)) is not None:
             cycle.send(response)
             return True
         if permissions is not EVERYBODY:  # check here, so that a denied read needs no server

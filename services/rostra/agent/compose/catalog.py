@@ -41,7 +41,7 @@ HEARTBEAT_S: Final = 0.1
 
 
 def build(process: ProcessContext, members: GossipClient, consensus: Consensus | None) -> Service[CatalogRole]:
-    log = ConsensusClient(process.wiring.channel("consensus"), near_log=consensus.near_log if consensus else None)
+    log = ConsensusClient(process.wiring.channel("consensus"), in_process_log=consensus.in_process_log if consensus else None)
     role = CatalogRole(
         process.identity, log, members, _settings(process), process.wiring.connect_elsewhere, hint=process.hint_of("consensus")
     )

@@ -16,7 +16,7 @@ from rostra.agent.process import Role
 from rostra.common.listener.refused_peers import RefusedPeers
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
-from rostra.common.model.consensus import NearLog
+from rostra.common.model.consensus import InProcessLog
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.config.network import announced_host
@@ -33,22 +33,22 @@ def build(process: ProcessContext, members: GossipClient) -> Consensus:
     settings, handlers = process.settings, Handlers()
     role: ConsensusRole | EtcdRole
     helpers: Sequence[Role] = ()
-    near_log = files = None
+    in_process_log = files = None
     if settings.etcd.is_on:
         from rostra.agent.compose.etcd import build_on_etcd
 
         role, files = build_on_etcd(process, members)
     else:
         role, helpers = _build_on_raft(process, members)
-        near_log = role.consensus
+        in_process_log = role.consensus
         handlers.add(add_RaftServiceServicer_to_server, role.raft_servicer)
     handlers.add(add_ConsensusServiceServicer_to_server, role.servicer)
     refused = [RefusedPeers(settings.ports.server, settings.addresses.bind)] if settings.ports.server > 0 else []
-    return Consensus(role=role, parts=(*helpers, role, *refused), handlers=handlers, near_log=near_log, etcd_files=files)
+    return Consensus(role=role, parts=(*helpers, role, *refused), handlers=handlers, in_process_log=in_process_log, etcd_files=files)
 
 
 class Consensus(Service["ConsensusRole | EtcdRole"], frozen=True, kw_only=True):
-    near_log: NearLog | None
+    in_process_log: InProcessLog | None
     """Direct calls to the Raft log, for a catalog in this process."""
     etcd_files: EtcdFiles | None
 

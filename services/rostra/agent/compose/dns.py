@@ -44,7 +44,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:
         settings,
         source=process.rng,
         datacenters=LimitedDatacenters(views.datacenters, token) if has_acl else views.datacenters,
-        near=NodeDistances(process.identity.name, members),
+        distances=NodeDistances(process.identity.name, members),
         for_callers=Readers(LimitedReader(hub, hub.callers, TOKEN.get), LimitedDatacenters(views.datacenters, TOKEN.get)),
         queries=QueryRunner(views.queries, process.identity.name, token),
         ports=process.ports("dns"),

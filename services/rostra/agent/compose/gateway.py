@@ -102,7 +102,7 @@ def build_http(
     """
     views, control, catalog = colocated.views, colocated.control, colocated.catalog
     settings, identity, wiring, hub, servers = process.reloader.loaded.settings, process.identity, process.wiring, views.hub, views.servers
-    near_reads, near_lists = (catalog.role.small_reads, catalog.role.near_lists) if catalog else (None, None)
+    in_process_reads, in_process_lists = (catalog.role.small_reads, catalog.role.in_process_lists) if catalog else (None, None)
     raft = _raft_source(process, views, colocated.consensus)
     local = local or wiring.in_process
     gossip_hint = colocated.gossip.hint if colocated.gossip else process.hint_of("gossip")
@@ -122,9 +122,9 @@ def build_http(
         leader_version=lambda: raft.known_leader() or hub.read_hint(),
         read_hint=hub.read_hint,
         catalog=CatalogClient(servers),
-        keys=KeyValueClient(servers, near=near_reads, near_lists=near_lists),
-        lists=TopicListClient(servers, translates_wan=settings.addresses.translate_wan, near=near_lists),
-        near=near_reads,
+        keys=KeyValueClient(servers, in_process=in_process_reads, in_process_lists=in_process_lists),
+        lists=TopicListClient(servers, translates_wan=settings.addresses.translate_wan, in_process=in_process_lists),
+        in_process_reads=in_process_reads,
         maintenance=MaintenanceClient(servers),
         secrets=SecretsClient(servers),
         links=LinkClient(servers),

@@ -34,7 +34,7 @@ from rostra.common.filters import Predicate
 from rostra.common.loop.time_slices import TimeSlice, begin_request, in_slices, sorted_in_slices
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.nearness import distances_from
+from rostra.common.model.distance import distances_from
 from rostra.common.model.proto import node_to_proto, status_from_proto
 from rostra.common.model.topics import NODES, Topic, TopicKind
 from rostra.common.rpc.fragments import fragment_of

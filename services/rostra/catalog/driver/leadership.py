@@ -34,7 +34,7 @@ class LeadershipWatch:
         self._clock = clock
         self._rng = rng
         self._applied = applied
-        self._age = StateAge(is_remote=consensus.near_log is None)
+        self._age = StateAge(is_remote=consensus.in_process_log is None)
         self._heard = False
         self._heard_at = clock()
         self._leaderless_since: float | None = clock()

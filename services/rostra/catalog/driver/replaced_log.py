@@ -22,7 +22,7 @@ its leadership."""
 
 async def is_log_replaced(consensus: ConsensusClient, cluster_id: str, state: CatalogState) -> bool:
     """Whether the state has entries that the log of the cluster does not have. Raises a ``RostraError`` if that is not known yet."""
-    if not state.log_index or consensus.near_log is not None:
+    if not state.log_index or consensus.in_process_log is not None:
         return False
     own = (state.log_index, state.applied_term, state.time_ns)
     event = await _last_entry_again(consensus, cluster_id, state)

@@ -27,10 +27,10 @@ from rostra.common.listener.rates import Operation
 from rostra.common.loop.back_off import BackOff
 from rostra.common.loop.stream_tasks import StreamTasks, write_all
 from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.distance import distances_from
 from rostra.common.model.identity import Identity
 from rostra.common.model.links import LinkState
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.common.model.nearness import distances_from
 from rostra.common.model.servers import Datacenter, DatacenterHealth, is_server, server_address
 from rostra.common.role_clients.gossip import WAN, MemberEvent, Members
 from rostra.common.rpc.first_response import first_response

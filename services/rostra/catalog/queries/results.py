@@ -10,7 +10,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.nearness import distances_from
+from rostra.common.model.distance import distances_from
 from rostra.common.model.queries import ServiceQuery
 
 AGENT: Final = "_agent"

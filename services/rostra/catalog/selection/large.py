@@ -43,7 +43,7 @@ MAX_UNSENT: Final = 2_000_000
 
 
 class LargeReads:
-    """Serves ``ListTopic`` and ``ListKeyValues``, and implements ``NearLists`` for the gateway in this process."""
+    """Serves ``ListTopic`` and ``ListKeyValues``, and implements ``InProcessLists`` for the gateway in this process."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._access = parts.access

@@ -37,7 +37,7 @@ LIST_AS_KEYS: Final = 8
 
 
 class SmallReads:
-    """Serves small reads directly from the catalog's state. Implements ``NearReads``."""
+    """Serves small reads directly from the catalog's state. Implements ``InProcessReads``."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._access = parts.access

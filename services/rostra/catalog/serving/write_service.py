@@ -115,7 +115,7 @@ class OpenWriter:
         return await self._writes.write(command, request_id=request_id, timeout_s=timeout_s, author=client_author("", IS_SYNC.get()))
 
 
-class NearWriter:
+class InProcessWriter:
     """Authorizes and proposes the writes of the roles in this process, each with the token of its task."""
 
     def __init__(self, writes: ClientWrites) -> None:

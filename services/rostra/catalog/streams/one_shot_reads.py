@@ -29,7 +29,7 @@ class SendPacked(SendPart, frozen=True):
 
 
 class OneShotReads:
-    """Serves the one-shot reads that arrive on Watch streams, and implements ``NearTopics`` for the hub of this process."""
+    """Serves the one-shot reads that arrive on Watch streams, and implements ``InProcessTopics`` for the hub of this process."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._driver = parts.driver

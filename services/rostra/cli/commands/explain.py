@@ -181,8 +181,8 @@ def _unknown(api: Api, service: str, datacenter: str) -> str:
         name.lower(): name for name in api.get("/v1/catalog/services", "listing services", dict, {"dc": datacenter} if datacenter else {})
     }
     containing = (name for name in known if service.lower() in name)
-    near = list(dict.fromkeys([*difflib.get_close_matches(service.lower(), known), *containing]))[:SIMILAR]
-    hint = f"similar: {', '.join(known[name] for name in near)}" if near else "rostra catalog services lists them"
+    similar = list(dict.fromkeys([*difflib.get_close_matches(service.lower(), known), *containing]))[:SIMILAR]
+    hint = f"similar: {', '.join(known[name] for name in similar)}" if similar else "rostra catalog services lists them"
     return f'There is no service "{service}"; {hint}'
 
 

@@ -80,7 +80,7 @@ TakeEntries: TypeAlias = Callable[[Sequence[CommittedEntry]], bool]
 machine has to wait for something. The state machine then gets them from its stream."""
 
 
-class NearLog(Protocol):
+class InProcessLog(Protocol):
     """Direct access to the consensus role in the same process, without a gRPC stream. Both propose methods raise the error if the commands
     are refused."""
 

@@ -58,7 +58,7 @@ class ListedTopic(Struct, frozen=True):
     pages: AsyncGenerator[Page, None]
 
 
-class NearLists(Protocol):
+class InProcessLists(Protocol):
     """Direct access to the catalog in the same process, which lists its records with the token of the current task."""
 
     def is_large(self, topic: Topic) -> bool:

@@ -30,7 +30,7 @@ class FoundEntries(Struct, frozen=True):
 Found: TypeAlias = FoundKey | FoundEntries
 
 
-class NearReads(Protocol):
+class InProcessReads(Protocol):
     """Direct reads from the catalog in the same process."""
 
     def fresh_now(self, consistency: Consistency) -> Contact | None:

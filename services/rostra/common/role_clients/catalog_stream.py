@@ -101,7 +101,7 @@ class CatalogStreamClient:
         self, channel: aio.Channel, identity: Identity, role: str, datacenter: str = "", access: AccessMode = AccessMode.UNKNOWN
     ) -> None:
         self._stub = CatalogStreamServiceStub(channel)
-        self.is_near = isinstance(channel, InProcessChannel)
+        self.is_in_process = isinstance(channel, InProcessChannel)
         self._hello = make_hello(identity, role, datacenter=datacenter, access=access)
         self._is_own_datacenter = not datacenter
 
@@ -119,7 +119,7 @@ class CatalogStreamClient:
         opening.packed_layout = LAYOUT
         if position is not None:
             opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=position.index, stamp=position.stamp))
-        return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_near else None)
+        return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_in_process else None)
 
     def write(self, watch_id: int = 0, on_progress: Callable[[WatchProgress], None] | None = None) -> WriteStream:
         """Returns a Write stream. Use it as an async context manager.
@@ -128,7 +128,7 @@ class CatalogStreamClient:
         It is not used for a catalog in this process. With ``on_progress``, the catalog may instead attach that report to the results; the
         function is called with it before ``receive`` returns them.
         """
-        opening = catalog_stream_pb2.WriteRequest(hello=self._hello, watch_id=0 if self.is_near else watch_id)
+        opening = catalog_stream_pb2.WriteRequest(hello=self._hello, watch_id=0 if self.is_in_process else watch_id)
         opening.takes_progress = on_progress is not None
         stream = WriteStream(self._stub.Write, opening)
         stream.on_progress = on_progress
@@ -209,7 +209,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             ]
 
     @property
-    def is_near(self) -> bool:
+    def is_in_process(self) -> bool:
         """Whether the catalog is in this process."""
         return self._get_barrier is not None
 

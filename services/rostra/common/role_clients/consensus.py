@@ -16,8 +16,8 @@ from rostra.common.model.consensus import (
     Configuration,
     ConsensusStatus,
     Entries,
+    InProcessLog,
     Leadership,
-    NearLog,
     Proposal,
     ProposalResult,
     RaftMember,
@@ -63,7 +63,7 @@ MAX_CHUNK_BYTES: Final = 256 * 1024
 class ConsensusClient:
     """Calls the consensus role over a channel, which the caller must close. Methods raise ``rostra.errors``.
 
-    ``near_log`` gives direct access to the log if it is in this process.
+    ``in_process_log`` gives direct access to the log if it is in this process.
     """
 
     def __init__(
@@ -72,9 +72,9 @@ class ConsensusClient:
         identity: Identity | None = None,
         role: str = "client",
         *,
-        near_log: NearLog | None = None,
+        in_process_log: InProcessLog | None = None,
     ) -> None:
-        self.near_log = near_log
+        self.in_process_log = in_process_log
         self._channel = channel
         self._stub = ConsensusServiceStub(channel)
         self._identity = identity or Identity("", "", "")
@@ -82,7 +82,7 @@ class ConsensusClient:
 
     def on_behalf_of(self, identity: Identity, role: str) -> ConsensusClient:
         """Returns a client on the same channel whose Hello names another role and node."""
-        return ConsensusClient(self._channel, identity, role, near_log=self.near_log)
+        return ConsensusClient(self._channel, identity, role, in_process_log=self.in_process_log)
 
     def propose(self) -> ProposeStream:
         """Returns a stream for proposals. Use it as an async context manager."""
@@ -95,7 +95,7 @@ class ConsensusClient:
     def read_index_at_once(self, consistency: Consistency) -> int:
         """Returns an index that is not lower than that of any write acknowledged before this call. Returns 0 if the server is in another
         process, or must contact other servers first."""
-        return 0 if self.near_log is None else self.near_log.fresh_index(by_quorum=consistency is Consistency.CONSISTENT)
+        return 0 if self.in_process_log is None else self.in_process_log.fresh_index(by_quorum=consistency is Consistency.CONSISTENT)
 
     def attach(
         self, *, cluster_id: str = "", applied_index: int = 0, applied_term: int = 0, primary: bool = False, command_level: int = 1

@@ -14,8 +14,8 @@ from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix, Li
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction, TransactionResult
 from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto_keys import key_value_from_proto, transaction_result_from_proto, transaction_to_proto
-from rostra.common.model.selections import NearLists
-from rostra.common.model.small_reads import NearReads
+from rostra.common.model.selections import InProcessLists
+from rostra.common.model.small_reads import InProcessReads
 from rostra.common.role_clients.calls import Repeat, ServerChoice, ServerClient, converted
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.tracing.steps import TRACES, for_each
@@ -41,12 +41,16 @@ class KeyValueClient(ServerClient):
     stub = KeyValueServiceStub
 
     def __init__(
-        self, servers: ServerChoice | aio.Channel, datacenter: str = "", near: NearReads | None = None, near_lists: NearLists | None = None
+        self,
+        servers: ServerChoice | aio.Channel,
+        datacenter: str = "",
+        in_process: InProcessReads | None = None,
+        in_process_lists: InProcessLists | None = None,
     ) -> None:
-        """``near`` and ``near_lists`` give direct access to the catalog behind ``servers``, if it is in this process."""
+        """``in_process`` and ``in_process_lists`` give direct access to the catalog behind ``servers``, if it is in this process."""
         super().__init__(servers, datacenter)
-        self._near = near
-        self._near_lists = near_lists
+        self._in_process = in_process
+        self._in_process_lists = in_process_lists
 
     async def get(self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT) -> keys_pb2.GetKeysResponse:
         """Reads at most 1024 keys, and returns the protobuf response. It may have fewer results than there are ``keys``; the caller must
@@ -63,8 +67,8 @@ class KeyValueClient(ServerClient):
         With ``tokens``, each key is read with its own token, and a denied key yields None instead of an error. Prefixes require ``tokens``,
         and must come after the keys in ``wanted``.
         """
-        if tokens and (near := self._near) is not None:
-            asked = self._servers.ask(lambda _, hold_s: near.find(wanted, tokens, consistency, hold_s), Repeat.FREELY)
+        if tokens and (in_process := self._in_process) is not None:
+            asked = self._servers.ask(lambda _, hold_s: in_process.find(wanted, tokens, consistency, hold_s), Repeat.FREELY)
             return await for_each("catalog", "get keys", TRACES.get(), asked)
         keys = [each for each in wanted if isinstance(each, bytes)]
         request = keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys, tokens=tokens, traces=TRACES.get())
@@ -103,10 +107,10 @@ class KeyValueClient(ServerClient):
         With ``names_only``, the keys have no values, and each is cut at the first separator after the prefix. ``after`` and ``limit``
         select a range of the list.
         """
-        if (near := self._near_lists) is not None:
+        if (in_process := self._in_process_lists) is not None:
             wanted = KeyPrefix(prefix, names_only, separator)
             return await self._servers.ask(
-                lambda _, hold_s: near.list_keys(wanted, consistency, hold_s, after=after, limit=limit), Repeat.FREELY
+                lambda _, hold_s: in_process.list_keys(wanted, consistency, hold_s, after=after, limit=limit), Repeat.FREELY
             )
         request = keys_pb2.ListKeyValuesRequest(
             consistency=_level(consistency),

@@ -17,7 +17,7 @@ from rostra.common.model.consistency import Contact
 from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto import topic_to_proto
 from rostra.common.model.proto_topics import entry_from_proto
-from rostra.common.model.selections import SMALL, ListedTopic, NearLists, Page, Selection
+from rostra.common.model.selections import SMALL, InProcessLists, ListedTopic, Page, Selection
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.role_clients.calls import Repeat, ServerChoice, ServerClient, converted
 from rostra.common.role_clients.catalog import ReadOptions, options_to_proto
@@ -33,17 +33,22 @@ _RECORDS: Final[dict[TopicKind, type[Struct]]] = {
 
 
 class TopicListClient(ServerClient):
-    """Lists topics in pages. With ``translates_wan``, the records of other datacenters have their WAN addresses. ``near`` gives direct
-    access to the catalog behind ``servers``, if it is in this process."""
+    """Lists topics in pages. With ``translates_wan``, the records of other datacenters have their WAN addresses. ``in_process`` gives
+    direct access to the catalog behind ``servers``, if it is in this process."""
 
     stub = CatalogStreamServiceStub
 
     def __init__(
-        self, servers: ServerChoice | aio.Channel, datacenter: str = "", *, translates_wan: bool = False, near: NearLists | None = None
+        self,
+        servers: ServerChoice | aio.Channel,
+        datacenter: str = "",
+        *,
+        translates_wan: bool = False,
+        in_process: InProcessLists | None = None,
     ) -> None:
         super().__init__(servers, datacenter)
         self._translates_wan = translates_wan
-        self._near = near
+        self._in_process = in_process
 
     def of(self, datacenter: str) -> Self:
         return type(self)(self._servers, datacenter, translates_wan=self._translates_wan) if datacenter else self
@@ -51,25 +56,25 @@ class TopicListClient(ServerClient):
     @property
     def is_remote(self) -> bool:
         """Whether the catalog is in another process."""
-        return self._near is None
+        return self._in_process is None
 
     def may_be_large(self, topic: Topic) -> bool:
         """Whether to request pages before trying a view. For a catalog in another process, a single service counts as small, because most
         are."""
-        if self._near is not None:
-            return self._near.is_large(topic)
+        if self._in_process is not None:
+            return self._in_process.is_large(topic)
         return topic.kind is not TopicKind.SERVICE
 
     def is_very_large(self, selection: Selection) -> bool:
         """Whether a selection that was listed with ``only_if_large`` has more than ``SMALL`` records. Always True for a catalog in another
         process, which returns only such selections."""
-        return self._near is None or self._near.count_records(selection) > SMALL
+        return self._in_process is None or self._in_process.count_records(selection) > SMALL
 
     async def list(self, selection: Selection, options: ReadOptions, *, only_if_large: bool = False) -> ListedTopic | None:
         """Applies the filter of ``options``. With ``only_if_large``, a catalog in another process returns None for a small topic. Raises
         ``Unsupported`` for a server of version 0.4."""
-        if (near := self._near) is not None:
-            ask = partial(near.list, replace(selection, filter=options.filter), options.consistency)
+        if (in_process := self._in_process) is not None:
+            ask = partial(in_process.list, replace(selection, filter=options.filter), options.consistency)
             return await self._servers.ask(
                 lambda _, hold_s: ask(hold_s, wait_index=options.wait_index, wait_s=options.wait_s), Repeat.FREELY
             )

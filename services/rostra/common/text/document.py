@@ -157,17 +157,17 @@ class _Reader:
         self._text, self._is_json = text, is_json
         self._offset = 0
         self._counted = (0, 1, 0)
-        self._near_secret = False
+        self._may_be_secret = False
         """Whether the current entry, or the one before it, may contain a secret. Messages then quote nothing."""
         self._next = self._token()
 
     def table(self, end: str, *, depth: int) -> Table:
         """Reads the entries up to and including ``end``; if ``end`` is empty, up to the end of the text."""
-        entries, is_secret = [], self._near_secret
+        entries, is_secret = [], self._may_be_secret
         while not (self._next.kind == "end" if not end else self._next.text == end):
             if self._next.kind not in ("name", "string"):
                 self._fail(f"expected a key{f' or {end}' if end else ''}")
-            follows_secret, self._near_secret = self._near_secret, is_secret
+            follows_secret, self._may_be_secret = self._may_be_secret, is_secret
             entries.append(self._entry(depth, follows_secret=follows_secret))
             if self._next.text == ",":
                 self._advance()
@@ -184,8 +184,8 @@ class _Reader:
     def _entry(self, depth: int, *, follows_secret: bool = False) -> tuple[str, Node]:
         key = self._advance()
         name, position = key.value, self._position(key)
-        follows_secret |= self._near_secret
-        self._near_secret |= SECRET_NAME.search(name) is not None
+        follows_secret |= self._may_be_secret
+        self._may_be_secret |= SECRET_NAME.search(name) is not None
         if self._next.kind in ("name", "string"):  # a label: service "web" { ... }
             label, node = self._entry(self._deeper(depth))
             return name, Node(Table(((label, node),)), *position)
@@ -298,7 +298,7 @@ class _Reader:
     def _fail(self, expected: str) -> NoReturn:
         token = self._next
         there = "the file ends" if token.kind == "end" else f"found {json.dumps(token.value) if token.kind == 'string' else token.text}"
-        is_quoted = not self._near_secret or token.kind in ("end", "mark")
+        is_quoted = not self._may_be_secret or token.kind in ("end", "mark")
         self._fail_at(token.offset, f"{expected}, {there}" if is_quoted else expected)
 
     def _fail_at(self, offset: int, message: str) -> NoReturn:

@@ -357,9 +357,9 @@ class Consensus:
         return future
 
     def deliver_by(self, take: TakeEntries) -> None:
-        """Registers a callback through which the in-process catalog receives committed entries directly (implements ``NearLog``)."""
-        if self.state_machines.near is not None:
-            self.state_machines.near.take = take
+        """Registers a callback through which the in-process catalog receives committed entries directly (implements ``InProcessLog``)."""
+        if self.state_machines.in_process is not None:
+            self.state_machines.in_process.take = take
 
     def _require_service(self) -> None:
         if self._stopped:
@@ -390,7 +390,8 @@ class Consensus:
         return 0 if self._stopped else self.core.read_at_once(mode, self._clock())
 
     def fresh_index(self, *, by_quorum: bool) -> int:
-        """Returns the read index for the in-process catalog if it is known without waiting, and 0 otherwise (implements ``NearLog``)."""
+        """Returns the read index for the in-process catalog if it is known without waiting, and 0 otherwise (implements
+        ``InProcessLog``)."""
         return self.read_at_once(ReadMode.QUORUM if by_quorum else ReadMode.LEASE)
 
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:

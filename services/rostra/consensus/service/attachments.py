@@ -30,7 +30,7 @@ class Attachments(ABC):
         self._closed = False
         self._attachments: set[Attachment] = set()
         self._primary: Attachment | None = None
-        self.near: Attachment | None = None
+        self.in_process: Attachment | None = None
         """The attachment of the state machine in this process."""
 
     def close(self) -> None:
@@ -47,10 +47,10 @@ class Attachments(ABC):
         applied_term: int,
         primary: bool,
         window_bytes: int = DEFAULT_WINDOW_BYTES,
-        near: bool = False,
+        in_process: bool = False,
     ) -> Attachment:
-        """Attaches a state machine of that cluster that has applied the log up to ``applied_index``, an entry of ``applied_term``. ``near``
-        says whether it runs in this process.
+        """Attaches a state machine of that cluster that has applied the log up to ``applied_index``, an entry of ``applied_term``.
+        ``in_process`` says whether it runs in this process.
 
         If this log has that entry, delivery continues after it. Otherwise the state machine first gets a snapshot, or starts empty. Raises
         ``Conflict`` if it belongs to another cluster, or if it wants to be primary and there is a primary already.
@@ -71,15 +71,15 @@ class Attachments(ABC):
         self._attachments.add(attachment)
         if primary:
             self._primary = attachment
-        if near:
-            self.near = attachment
+        if in_process:
+            self.in_process = attachment
         return attachment
 
     def detached(self, attachment: Attachment) -> None:
         """Removes an attachment that has been detached."""
         self._attachments.discard(attachment)
-        if self.near is attachment:
-            self.near = None
+        if self.in_process is attachment:
+            self.in_process = None
         if self._primary is attachment:
             self._primary = None
 

@@ -163,7 +163,7 @@ class Core:
         self._cache = _AnswerCache(settings.max_cached_bytes)
         self._distance: Distance | None = None
 
-    def prefer_near(self, distance: Distance | None) -> None:
+    def set_distances(self, distance: Distance | None) -> None:
         """Sorts instances by ``distance`` from now on, nearest first. None selects random order."""
         self._distance = distance
         self._cache = _AnswerCache(self.settings.max_cached_bytes)

@@ -149,9 +149,9 @@ class WatchDriver:
         return asyncio.get_running_loop()
 
     @property
-    def is_near(self) -> bool:
+    def is_in_process(self) -> bool:
         """Whether the server is in this process. ``applied`` then follows the stream without barriers."""
-        return self._stream is not None and self._stream.is_near
+        return self._stream is not None and self._stream.is_in_process
 
     @property
     def contact(self) -> Contact:
@@ -332,7 +332,7 @@ class WatchDriver:
 
     def new_stream(self, upstream: Upstream) -> WatchStream:
         client = self._connect(upstream)
-        return client.watch(self.subscriptions.history.position, receipts=True, may_wait=not client.is_near)
+        return client.watch(self.subscriptions.history.position, receipts=True, may_wait=not client.is_in_process)
 
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
         self.check_cluster(upstream, stream.cluster_id)
@@ -430,7 +430,7 @@ class WatchDriver:
                 await stream.send(*requests)
             else:
                 await self._to_send.wait()
-                if not stream.is_near:
+                if not stream.is_in_process:
                     await self._returning.wait()
 
     async def _send_tokens(self, stream: WatchStream) -> None:
@@ -450,7 +450,7 @@ class WatchDriver:
 
     def _take_pace(self, stream: WatchStream) -> Pace | None:
         """Returns the message that requests a new report interval, if the hub has become idle or active. Otherwise returns None."""
-        crosses_network = stream.is_forwarded or not stream.is_near
+        crosses_network = stream.is_forwarded or not stream.is_in_process
         wanted_ms = round(self._limits.idle_report_s * 1000) if self.activity.is_idle and crosses_network else 0
         told_ms, self._pace_ms = self._pace_ms, wanted_ms
         return Pace(wanted_ms) if wanted_ms != told_ms else None
@@ -484,7 +484,7 @@ class WatchDriver:
             self.settle()
             if (progress := self._progress.pop(stream.received, None)) is not None:
                 self.take_progress(stream.watch_id, progress)
-            if stream.is_near and len(self.applied):
+            if stream.is_in_process and len(self.applied):
                 self.update_applied()
             event = await stream.receive()
 

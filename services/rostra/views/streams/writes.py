@@ -36,7 +36,7 @@ MAX_BATCH_COUNT: Final = 256
 MAX_BATCH_BYTES: Final = 1 << 19
 MANY_IN_FLIGHT: Final = 8
 """With fewer writes in flight, waiting would save few messages, and could double the latency of a write."""
-NEAR_S: Final = 0.01
+LOW_LATENCY_S: Final = 0.01
 """A catalog that has never completed a write within this time is distant. Waiting for it would only add latency."""
 
 NOT_DONE: Final = (NoLeader, NoPath, NoServers, NotConnected, NotLeader, NotReady)
@@ -102,8 +102,8 @@ class Writes(Generic[P, T]):
         self._queue: dict[PendingWrite[P, T], None] = {}  # a dict keeps the order and removes one write quickly
         self._in_flight: dict[int, PendingWrite[P, T]] = {}
         self._last_sequence = 0
-        self._is_near = False
-        """Whether the current stream has completed a write within ``NEAR_S``."""
+        self._has_low_latency = False
+        """Whether the current stream has completed a write within ``LOW_LATENCY_S``."""
 
     def __len__(self) -> int:
         return len(self._queue) + len(self._in_flight)
@@ -116,7 +116,7 @@ class Writes(Generic[P, T]):
     @property
     def should_wait(self) -> bool:
         """Whether the next batch should wait for the results of earlier ones, and grow meanwhile."""
-        return self._is_near and 0 < len(self._queue) < FULL_BATCH and len(self._in_flight) >= MANY_IN_FLIGHT
+        return self._has_low_latency and 0 < len(self._queue) < FULL_BATCH and len(self._in_flight) >= MANY_IN_FLIGHT
 
     def add(
         self, payload: P, size: int, future: T, now: float, deadline: float, token: str = "", client: str = "", trace: str = ""
@@ -149,7 +149,7 @@ class Writes(Generic[P, T]):
     def time_round_trip(self, result: WriteResult, now: float) -> None:
         """Notes how long a write took. Call it before ``result``. Errors do not count, because they may need no commit."""
         if result.error is None and (write := self._in_flight.get(result.sequence)) is not None:
-            self._is_near |= now - write.sent_at < NEAR_S
+            self._has_low_latency |= now - write.sent_at < LOW_LATENCY_S
 
     def result(self, result: WriteResult) -> Decided[T] | PendingWrite[P, T] | None:
         """Handles a result from the server. Returns the final result, or the write if it has to be sent again, or None if its caller has
@@ -178,7 +178,7 @@ class Writes(Generic[P, T]):
         """Requeues the writes in flight. They may have been applied, and are sent again before all others."""
         writes = sorted(self._in_flight.values(), key=lambda write: write.sequence)
         self._in_flight.clear()
-        self._is_near = False
+        self._has_low_latency = False
         for write in writes:
             write.uncertain = True
         self._queue_again(writes)

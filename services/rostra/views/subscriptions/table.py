@@ -29,7 +29,7 @@ from rostra.errors import Busy, PermissionDenied, Resync, UnknownToken
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.one_shot_view import OneShotView, answer_size
-from rostra.views.reader import NearTopics
+from rostra.views.reader import InProcessTopics
 from rostra.views.subscriptions.confirmations import Confirmations
 from rostra.views.subscriptions.kept import MAX_MISSING, Kept
 from rostra.views.subscriptions.outbox import Outbox
@@ -164,13 +164,13 @@ class Subscriptions:
         found = self._topics.get(topic) or self._kept.get(topic)
         return None if found is None or self.confirmations.valid_at(found) is None else found
 
-    def read_near(self, topic: Topic, near: NearTopics, now: float) -> View | None:
+    def read_in_process(self, topic: Topic, catalog: InProcessTopics, now: float) -> View | None:
         """Reads an unsubscribed service or node directly from the catalog in this process. Returns None if the stream must be used instead.
 
         The response is cached, and becomes a full view when it has been rendered twice, or has changed. Unchanged entries stay in the view,
         with everything that was rendered from them.
         """
-        version, found = (self._opened_at, near.version(topic)), self._kept.get(topic)
+        version, found = (self._opened_at, catalog.version(topic)), self._kept.get(topic)
         if found is not None and found.version == version:
             found.kept_at = now
             self.confirmations.confirm(found)
@@ -180,23 +180,23 @@ class Subscriptions:
                 self._kept.share(found)
                 self._kept.put(found)
             return found.view
-        content = near.read(topic, self.token_of(topic, ()), self.history.position)
+        content = catalog.read(topic, self.token_of(topic, ()), self.history.position)
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
             return None
-        self.history.reached(near.position)
+        self.history.reached(catalog.position)
         if found is None:
             response = OneShotView(topic, self.history.name, content.index, content.entries, answer_size(content.entries))
             found = TopicSubscription(topic, now, response)
         else:
             self._kept.take(topic)
-            self._update_near(found, content)
+            self._update_in_process(found, content)
         found.version, found.visible_set, found.kept_at, found.view.hides = version, content.visible_set, now, content.hides
         self.confirmations.confirm(found)  # the hub compares it with the catalog before serving it
         self._kept.share(found)
         self._kept.put(found)
         return found.view
 
-    def _update_near(self, found: TopicSubscription, content: SnapshotPart) -> None:
+    def _update_in_process(self, found: TopicSubscription, content: SnapshotPart) -> None:
         view = found.make_view()
         if view.history == self.history.name and found.visible_set == content.visible_set:
             keys = {entry.key for entry in content.entries}

@@ -109,7 +109,7 @@ async def test_keys_with_tokens_of_their_own_are_judged_by_these_and_not_by_that
 async def test_a_short_list_is_only_for_a_token_that_may_see_all_of_it(
     world: World, monkeypatch: pytest.MonkeyPatch, is_near: bool
 ) -> None:
-    keys = KeyValueClient(world.channel, near=world.role.small_reads if is_near else None)
+    keys = KeyValueClient(world.channel, in_process=world.role.small_reads if is_near else None)
     rules = (APP, APP + ' key "app/not-there" { policy = "deny" }', 'key_prefix "app/" { policy = "read" }', APP)
     app, partly, reader, deleted = [await token(world, each) for each in rules]
     await delete_token(world, deleted)

@@ -39,6 +39,6 @@ class LedElsewhere:
 async def test_a_server_that_does_not_lead_hands_its_writes_over_by_a_call(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
     writes = near.role.writes
     log = LedElsewhere(writes)
-    monkeypatch.setattr(writes._consensus, "near_log", log)
+    monkeypatch.setattr(writes._consensus, "in_process_log", log)
     assert await asyncio.gather(*(writes.write(put()) for _ in range(5))) == [7] * 5
     assert log.handed_over == [5]

@@ -48,7 +48,7 @@ class Agent:
             self.server.identity,
             datacenter="east" if place == "other datacenter" else "",
             down_policy=DownPolicy.KEEP,
-            near_topics=self.server.role.stream_servicer.one_shot_reads if place == "server" else None,
+            in_process_topics=self.server.role.stream_servicer.one_shot_reads if place == "server" else None,
             rng=random.Random(1),
         )
         self.reader = LimitedReader(self.hub, self.hub.callers, lambda: SECRET)

@@ -54,7 +54,7 @@ class Bench:
         upstreams = FixedUpstreams(self.upstreams)
         upstreams.candidates = lambda: self.upstreams
         near = world.role.stream_servicer.one_shot_reads if is_near else None
-        self.hub = Hub(upstreams, IDENTITY, hold_s=60.0, down_policy=DownPolicy.KEEP, near_topics=near)
+        self.hub = Hub(upstreams, IDENTITY, hold_s=60.0, down_policy=DownPolicy.KEEP, in_process_topics=near)
 
     def reader(self, secret: str = MANAGEMENT) -> LimitedReader:
         return LimitedReader(self.hub, self.hub.callers, lambda: secret)

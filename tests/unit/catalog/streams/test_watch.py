@@ -55,7 +55,7 @@ async def test_a_topic_is_a_snapshot_and_then_deltas(world: World) -> None:
 
 
 async def test_a_watcher_that_writes_is_told_behind_the_deltas_how_far_it_has_come(world: World) -> None:
-    near = world.streams.is_near
+    near = world.streams.is_in_process
     async with world.streams.watch() as watch, world.streams.write(watch.watch_id) as writes, world.streams.write(7) as others:
         await watch.send(Subscribe(1, NODES, 0, ""))
         await snapshot(watch)

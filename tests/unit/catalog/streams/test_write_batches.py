@@ -69,5 +69,5 @@ async def test_slices_stay_short_beside_consensus(near, monkeypatch):
     driver = near.role.driver
     assert type(driver.slice_for_batch()) is BatchSlice
     with monkeypatch.context() as patch:
-        patch.setattr(driver._consensus, "near_log", object())
+        patch.setattr(driver._consensus, "in_process_log", object())
         assert type(driver.slice_for_batch()) is TimeSlice

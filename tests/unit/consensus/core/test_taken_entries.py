@@ -18,7 +18,7 @@ from ..storage.stored import snapshot
 
 async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(open_stores: Open) -> None:  # noqa: F811
     async with leading(open_stores) as consensus, asyncio.timeout(60):
-        near = consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True, near=True)
+        near = consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True, in_process=True)
         await commands_until(near, consensus.core.log.last_index)
         taken: list[bytes] = []
         is_free = True

@@ -74,7 +74,7 @@ async def coordinates():
 class Gateway:
     def __init__(self, catalog, hub, near=None):
         self.hub = hub
-        self.lists = TopicListClient(InProcessChannel(catalog.handlers, verify=True), near=near)
+        self.lists = TopicListClient(InProcessChannel(catalog.handlers, verify=True), in_process=near)
         self.reads = Reads(hub, self.lists, coordinates, GatewaySettings())
         self.endpoints = CatalogReads(self.reads, GatewaySettings())
 
@@ -131,7 +131,7 @@ async def tight(catalog, add_hub):
 
 @pytest.fixture
 async def near(catalog, add_hub):
-    return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP), catalog.role.near_lists)
+    return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP), catalog.role.in_process_lists)
 
 
 @pytest.mark.ci
@@ -142,7 +142,7 @@ async def test_each_list_is_the_same_with_and_without_a_view(catalog, roomy, tig
     for name in unused:
         monkeypatch.delattr(topic_lists, name)
     if way == "direct":
-        tight = Gateway(catalog, tight.hub, catalog.role.near_lists)
+        tight = Gateway(catalog, tight.hub, catalog.role.in_process_lists)
     if way == "protobuf":
         monkeypatch.setattr(topic_lists, "LAYOUT", 99)
     secret = {"management": MANAGEMENT, "limited": await token(catalog, SOME), "anonymous": ""}[who]

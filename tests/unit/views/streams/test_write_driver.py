@@ -11,7 +11,7 @@ from rostra.common.loop.gathering import FULL_BATCH
 from rostra.common.role_clients.messages import WriteResult
 from rostra.errors import BadRequest
 from rostra.views.streams.write_driver import MAX_WAIT_S, WriteDriver
-from rostra.views.streams.writes import MANY_IN_FLIGHT, NEAR_S, Writes
+from rostra.views.streams.writes import LOW_LATENCY_S, MANY_IN_FLIGHT, Writes
 from tests.support.virtual_time import in_virtual_time, skip
 
 
@@ -46,7 +46,7 @@ class Stream:
 
 
 @asynccontextmanager
-async def used_stream(round_trip_s=NEAR_S / 2, error=None):
+async def used_stream(round_trip_s=LOW_LATENCY_S / 2, error=None):
     """A stream that has carried one write."""
     stream = Stream()
     await stream.write(1)
@@ -95,7 +95,7 @@ async def test_a_catalog_that_hangs_delays_a_batch_only_briefly_however_many_wri
         assert stream.sizes == [MANY_IN_FLIGHT, 2]
 
 
-@pytest.mark.parametrize(("round_trip_s", "error"), [(2 * NEAR_S, None), (0.0, BadRequest("no"))], ids=["distant", "only a refusal"])
+@pytest.mark.parametrize(("round_trip_s", "error"), [(2 * LOW_LATENCY_S, None), (0.0, BadRequest("no"))], ids=["distant", "only a refusal"])
 @in_virtual_time
 async def test_nothing_waits_for_a_catalog_that_has_completed_no_write_quickly(round_trip_s, error):
     async with used_stream(round_trip_s, error) as stream:

@@ -15,7 +15,7 @@ from rostra.common.model.members import Member
 from rostra.common.model.processes import NodeProcess, RoleProcess
 from rostra.common.model.servers import RaftSource
 from rostra.common.model.sessions import Session
-from rostra.common.model.small_reads import NearReads
+from rostra.common.model.small_reads import InProcessReads
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import CatalogClient
@@ -101,7 +101,7 @@ class Backends(Struct, frozen=True, kw_only=True):
     snapshots: SnapshotClient
     secrets: SecretsClient
     links: LinkClient | None = None
-    near: NearReads | None = None
+    in_process_reads: InProcessReads | None = None
     """Direct access to the catalog, if it runs in this process."""
     acl: AccessClient | None = None
     """None if this process has no ``acl`` block, and therefore no routes for access control."""

@@ -258,7 +258,7 @@ class CatalogReads:
         """Prepares the read. ``schema`` has the fields for the filter; None if the lookup itself applies the filter."""
         text = request.parameters.get("filter")
         match = compile_filter(text, schema) if text and schema is not None else None
-        near = request.parameters.get("near") if lookup.nearness else ""
+        near = request.parameters.get("near") if lookup.supports_near else ""
         gzip = accepts_gzip(request.headers.get("accept-encoding", ""))
         pretty = is_pretty(request, self._settings)
         return self._reads.prepare(

@@ -42,7 +42,7 @@ def nodes(render: Fragments, meta: Pairs = ()) -> Lookup:
 
     whole = None if meta else lambda views: join_list(views[0].fragments(render.node))
     listing = partial(listings.nodes, render.datacenter, conditions)
-    return Lookup((NODES,), ("nodes", meta), rows, _list, whole, nearness=True, listing=listing)
+    return Lookup((NODES,), ("nodes", meta), rows, _list, whole, supports_near=True, listing=listing)
 
 
 def _last_change_of_instance(views: Views) -> int:
@@ -123,7 +123,7 @@ def _of_any_service(
 
     whole = None if conditions else lambda views: join_list(views[0].fragments(render))
     key = ("health" if with_checks else "catalog", conditions)
-    return Lookup((), key, rows, _list, whole, nearness=True), partial(listing, renderers.datacenter, conditions)
+    return Lookup((), key, rows, _list, whole, supports_near=True), partial(listing, renderers.datacenter, conditions)
 
 
 def service_checks(name: str, meta: Pairs) -> Lookup:
@@ -139,7 +139,7 @@ def service_checks(name: str, meta: Pairs) -> Lookup:
             yield None
 
     topic = Topic(TopicKind.SERVICE, name)
-    return Lookup((topic,), ("checks", meta), rows, _list, nearness=True, listing=partial(listings.service_checks, conditions, topic))
+    return Lookup((topic,), ("checks", meta), rows, _list, supports_near=True, listing=partial(listings.service_checks, conditions, topic))
 
 
 def state_checks(state: str, meta: Pairs) -> Lookup:
@@ -157,7 +157,7 @@ def state_checks(state: str, meta: Pairs) -> Lookup:
 
     whole = None if meta or state not in _STATES else lambda views: join_list(views[0].fragments(fragments.check))
     listing = partial(listings.state_checks, conditions, topic, is_known=state in _STATES)
-    lookup = Lookup((topic, NODES) if meta else (topic,), ("state", state, meta), rows, _list, whole, nearness=True, listing=listing)
+    lookup = Lookup((topic, NODES) if meta else (topic,), ("state", state, meta), rows, _list, whole, supports_near=True, listing=listing)
     if topic != ANY_CHECKS:
         return lookup
     return replace(lookup, topics=(*lookup.topics, SERVICES_WITH_INSTANCES), signal=lambda views: _last_change_of_instance(views[-1:]))

@@ -3,7 +3,7 @@
 import pytest
 
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.nearness import distances_from
+from rostra.common.model.distance import distances_from
 
 COORDINATES = {"a": Coordinate((3.0,) * 8), "b": Coordinate((2.0,) * 8), "Web": Coordinate((1.0,) * 8)}
 
