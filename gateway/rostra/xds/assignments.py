@@ -189,7 +189,7 @@ class Assignments(Part):
         service = self.names.find(key.name)
         if service is None:
             shared.endpoints = await self._find(key, "", None)
-            return await _tell(shared, key.name, shared.endpoints)
+            return await _notify(shared, key.name, shared.endpoints)
         reader, topic = self._reader_for(key.token), Topic(TopicKind.SERVICE, service.service)
         clock = asyncio.get_running_loop().time
         while True:
@@ -204,7 +204,7 @@ class Assignments(Part):
             pause_s = 4 * (clock() - started)
             if shared.endpoints is None or endpoints.resource != shared.endpoints.resource:
                 shared.endpoints = endpoints
-                await _tell(shared, key.name, endpoints)
+                await _notify(shared, key.name, endpoints)
                 pause_s += len(shared.watchers) * PUSH_S
             await asyncio.sleep(started + pause_s - clock())
 
@@ -267,10 +267,10 @@ async def _refuse(shared: _Shared, key: Key, reason: str) -> None:
         shared.endpoints = Endpoints("", None, reason)
         token = "of the client" if key.token else "the agent's token for DNS"
         log.warning("gRPC clients may not find a service", extra={"target": key.name, "token": token, "reason": reason})
-        await _tell(shared, key.name, shared.endpoints)
+        await _notify(shared, key.name, shared.endpoints)
 
 
-async def _tell(shared: _Shared, name: str, endpoints: Endpoints) -> None:
+async def _notify(shared: _Shared, name: str, endpoints: Endpoints) -> None:
     for number, watcher in enumerate(tuple(shared.watchers), start=1):
         if watcher in shared.watchers:
             watcher.change(name, endpoints)

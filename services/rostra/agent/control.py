@@ -171,9 +171,9 @@ class Control:
                 is_member = await self._leave_raft(is_for_all)
             self._is_committed_to_leave = True
             if is_for_all:  # notify them first, because a process with only gossip exits as soon as it has left
-                told = await self.node.order(ProcessOrder(leaving_ms=round(stay_s * 1000)))
-                if told.missed:
-                    log.warning("some processes of this node cannot be stopped from here", extra={"processes": told.missed_text})
+                outcomes = await self.node.order(ProcessOrder(leaving_ms=round(stay_s * 1000)))
+                if outcomes.missed:
+                    log.warning("some processes of this node cannot be stopped from here", extra={"processes": outcomes.missed_text})
             await self._leave_gossip(stays_out=is_for_all, keeps_cluster=is_member)
             if stay_s != LAST_RESPONSE_S:
                 log.info("draining: still answering current requests", extra={"seconds": stay_s})

@@ -53,7 +53,7 @@ class Manager:
         self._start_is_over = threading.Event()
         self._ready_at = self._latest = time.monotonic() + START_LIMIT_S
         self._status = "Starting"
-        self._told = ""
+        self._sent_status = ""
         self._is_ready = False
         self._is_stopping = False
         self._failed = False
@@ -103,21 +103,21 @@ class Manager:
     def reloading(self) -> None:
         """Announces a reload. The caller must call ``reloaded`` afterwards."""
         if self._is_ready:
-            self._tell("RELOADING=1", f"MONOTONIC_USEC={time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000}")
+            self._notify("RELOADING=1", f"MONOTONIC_USEC={time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000}")
 
     def reloaded(self) -> None:
         if self._is_ready:
-            self._tell("READY=1")
+            self._notify("READY=1")
 
     def stopping(self) -> None:
         with self._lock:
             self._is_stopping = True
             self._start_is_over.set()
             if not self.restarts_in_place:
-                self._tell("STOPPING=1", "STATUS=Stopping")
+                self._notify("STOPPING=1", "STATUS=Stopping")
 
     def alive(self) -> None:
-        self._tell("WATCHDOG=1")
+        self._notify("WATCHDOG=1")
 
     def close(self) -> None:
         with self._lock:
@@ -129,25 +129,25 @@ class Manager:
     def _report_start(self) -> None:
         while not self._start_is_over.wait(min(POLL_S, self.watchdog_s / 2 or POLL_S)):
             with self._lock:
-                self._tell_news()
+                self._send_changes()
                 if self.watchdog_s:
                     self.alive()
 
     def _set(self, status: str, ready_at: float) -> None:
         with self._lock:
             self._status, self._ready_at = status, ready_at
-            self._tell_news()
+            self._send_changes()
 
-    def _tell_news(self) -> None:
+    def _send_changes(self) -> None:
         """Sends ``READY=1`` if it is due, and the status if it has changed. If sending fails, the next call tries again."""
         becomes_ready = not self._is_ready and not self.replaces and time.monotonic() >= self._ready_at
-        if self._is_stopping or not (becomes_ready or self._status != self._told):
+        if self._is_stopping or not (becomes_ready or self._status != self._sent_status):
             return
-        if self._tell(*(["READY=1"] if becomes_ready else []), f"STATUS={self._status}"):
-            self._told = self._status
+        if self._notify(*(["READY=1"] if becomes_ready else []), f"STATUS={self._status}"):
+            self._sent_status = self._status
             self._is_ready |= becomes_ready
 
-    def _tell(self, *lines: str) -> bool:
+    def _notify(self, *lines: str) -> bool:
         """Sends the lines as one datagram, and returns whether that succeeded."""
         if self._socket is None:
             return False
@@ -176,15 +176,15 @@ class SupervisionPart(Part):
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._tell_status(), name="supervision: status")
-            tasks.create_task(self._tell_alive(), name="supervision: watchdog")
+            tasks.create_task(self._report_status(), name="supervision: status")
+            tasks.create_task(self._feed_watchdog(), name="supervision: watchdog")
 
-    async def _tell_status(self) -> None:
+    async def _report_status(self) -> None:
         while True:
             self._manager.running(self._title, [part.name for part in self._parts if not part.ready])
             await asyncio.sleep(POLL_S if self._manager.has_served else FIRST_POLL_S)
 
-    async def _tell_alive(self) -> None:
+    async def _feed_watchdog(self) -> None:
         """Sends two watchdog messages per watchdog period, until cancelled."""
         period_s = self._manager.watchdog_s / 2
         while period_s:

@@ -423,7 +423,7 @@ class CatalogRole:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self.driver.run(), name="catalog: log")
                 tasks.create_task(self.leadership.run(), name="catalog: leadership")
-                tasks.create_task(self.leadership.report_catching_up(self.stream_servicer.tell_contact), name="catalog: new leaders")
+                tasks.create_task(self.leadership.report_catching_up(self.stream_servicer.report_to_all), name="catalog: new leaders")
                 tasks.create_task(self.writes.run(), name="catalog: writes")
                 tasks.create_task(self._authors.run(), name="catalog: authors")
                 tasks.create_task(self.reads.run(), name="catalog: reads")
@@ -431,7 +431,7 @@ class CatalogRole:
                 tasks.create_task(self.console_servicer.unrun.measure(lambda: self.ready), name="catalog: checks that nobody runs")
                 tasks.create_task(self._keep_time(), name="catalog: time of the log")
                 tasks.create_task(self._say_alive(), name="catalog: still here")
-                tasks.create_task(self._parts.datacenters.follow(self.stream_servicer.tell_datacenters), name="catalog: datacenters")
+                tasks.create_task(self._parts.datacenters.follow(self.stream_servicer.announce_datacenters), name="catalog: datacenters")
                 tasks.create_task(self._parts.datacenters.run(), name="catalog: links to other datacenters")
                 tasks.create_task(self._report_links(), name="catalog: links to other clusters")
                 tasks.create_task(self.session_renewals.run(), name="catalog: renewals of sessions")
@@ -493,7 +493,7 @@ class CatalogRole:
     async def _tick(self) -> None:
         while True:
             self._follow_divergence()
-            self.stream_servicer.tell_due()
+            self.stream_servicer.send_due_reports()
             self.driver.publications.sweep(time.monotonic())
             self._parts.tokens.sweep(time.monotonic())
             self.console_servicer.sweep(time.monotonic())
@@ -559,7 +559,7 @@ class CatalogRole:
         while True:
             await self.stream_servicer.has_waiting.wait()
             await next_beat(ASKED_CONTACT_S)
-            self.stream_servicer.tell_waiting()
+            self.stream_servicer.report_to_waiting()
 
     def _gossip_enforces(self) -> bool:
         own = self.members.members.get(self._identity.name)
@@ -596,7 +596,7 @@ class CatalogRole:
 
     def _leader_changed(self) -> None:
         self._follow_divergence()
-        self.stream_servicer.tell_contact()
+        self.stream_servicer.report_to_all()
 
     async def _catch_up(self) -> None:
         await self.reads.wait_until_fresh(Consistency.DEFAULT)

@@ -32,10 +32,10 @@ class NodeDistances:
         self._coordinates = coordinates
         self._refresh_s = refresh_s
 
-    async def run(self, is_wanted: Callable[[], bool], tell: Callable[[Distance | None], None]) -> None:
-        """Runs until cancelled. Passes the current distances to ``tell`` at each interval, if ``is_wanted``."""
+    async def run(self, is_wanted: Callable[[], bool], on_update: Callable[[Distance | None], None]) -> None:
+        """Runs until cancelled. Passes the current distances to ``on_update`` at each interval, if ``is_wanted``."""
         while True:
             if is_wanted():
                 with contextlib.suppress(RostraError):  # the previous distances stay in use
-                    tell(distances_from(self._node, await self._coordinates.list_coordinates()))
+                    on_update(distances_from(self._node, await self._coordinates.list_coordinates()))
             await asyncio.sleep(self._refresh_s)

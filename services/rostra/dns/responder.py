@@ -168,10 +168,12 @@ class Responder:
         started."""
         is_simple = len(missing.topics) == 1 and missing.render is None and self.freshness.answers_at_once
         return (
-            is_simple and not self._awaits_barrier(missing) and self._reader.ask(missing.topics[0], partial(self._told, waiting, missing))
+            is_simple
+            and not self._awaits_barrier(missing)
+            and self._reader.ask(missing.topics[0], partial(self._on_read_done, waiting, missing))
         )
 
-    def _told(self, waiting: _Waiting, missing: MissingView, result: Reading | RostraError | None) -> None:
+    def _on_read_done(self, waiting: _Waiting, missing: MissingView, result: Reading | RostraError | None) -> None:
         """Responds with the records that a server has sent. If the response needs more data, continues in a task."""
         if result is None:  # the permissions of the token have changed
             self._start_task(waiting, {})

@@ -86,13 +86,13 @@ class Cluster:
                 if sender is receiver:
                     raise ValueError(f"{sender.name} is on both sides of the cut")
                 self._cuts |= {(sender, receiver)} if one_way else {(sender, receiver), (receiver, sender)}
-        self._tell()
+        self._apply_partitions()
 
     def heal(self) -> None:
         """Heals all partitions. TCP now retransmits the data that was sent on open connections. The agents rejoin immediately, instead of
         at their next 30 s retry of failed members."""
         apart, self._cuts = self._cuts, set()
-        self._tell()
+        self._apply_partitions()
         for one, other in apart:
             if one.is_running and other.is_running:
                 one.request("PUT", f"/v1/agent/join/{other.host}:{other.ports.serf_lan}")
@@ -104,7 +104,7 @@ class Cluster:
         found = [server for server in self.servers if server.host == host]
         return next((server for server in found if server.ports.server == int(port)), found[0])
 
-    def _tell(self) -> None:
+    def _apply_partitions(self) -> None:
         for agent in self.agents:
             deaf = [receiver for sender, receiver in self._cuts if sender is agent]
             apart = {*deaf, *(sender for sender, receiver in self._cuts if receiver is agent)}

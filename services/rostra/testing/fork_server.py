@@ -94,7 +94,7 @@ def serve(prepare: Callable[[Mapping[str, Any]], object], directory: str = "") -
     while True:
         for descriptor, _ in poll.poll():
             if descriptor == ended.wakeup:
-                ended.tell()
+                ended.report_exits()
             elif descriptor != requests.fileno():
                 poll.unregister(descriptor)
                 ended.forget(descriptor)
@@ -134,7 +134,7 @@ class _Children:
         self._running[status] = pid
         _send(status, pid)
 
-    def tell(self) -> None:
+    def report_exits(self) -> None:
         """Reports exit codes. The process stays a zombie until its socket is closed, so that its ID is not given to another one."""
         with contextlib.suppress(BlockingIOError):
             while os.read(self.wakeup, 512):

@@ -70,7 +70,7 @@ from rostra.views.failover.home import Home
 from rostra.views.failover.upstreams import Upstream, Upstreams
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
-from rostra.views.reader import CatalogWriter, InProcessTopics, Reading, Tell
+from rostra.views.reader import CatalogWriter, InProcessTopics, ReadCallback, Reading
 from rostra.views.reads.node_names import NodeNames
 from rostra.views.reads.one_shot_reads import LATE_S, OneShotRead, OneShotReads
 from rostra.views.reads.topic_resolver import Found, TopicResolver
@@ -363,17 +363,17 @@ class Hub:
         view = subscriptions.read_in_process(name, self._in_process_topics, now)
         return None if view is None else self._reading((view,), barrier)
 
-    def ask(self, topic: Topic, tell: Tell, consistency: Consistency = Consistency.STALE) -> bool:
+    def ask(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
         name, now = self._resolver.name_of(topic), self._loop.time()
         if name is None or not self._can_ask(name, now):
             return False
         if consistency is Consistency.STALE or self._needs_no_barrier:
-            self._start_one_shot_read(name, tell, consistency, None, now, self.hold_s)
+            self._start_one_shot_read(name, on_done, consistency, None, now, self.hold_s)
             return True
         try:
-            self.barrier(consistency).add_done_callback(partial(self._ask_after, name, tell, now))
+            self.barrier(consistency).add_done_callback(partial(self._ask_after, name, on_done, now))
         except RostraError as error:
-            self._loop.call_soon(tell, error)
+            self._loop.call_soon(on_done, error)
         return True
 
     def subscribe(self, topics: Sequence[Topic]) -> None:
@@ -397,23 +397,23 @@ class Hub:
         return self._in_process_topics is not None and self._watch_driver.is_in_process
 
     def _start_one_shot_read(
-        self, name: Topic, tell: Tell, consistency: Consistency, barrier: Barrier | None, began: float, timeout_s: float
+        self, name: Topic, on_done: ReadCallback, consistency: Consistency, barrier: Barrier | None, began: float, timeout_s: float
     ) -> None:
         since = self._subscriptions.position()
         asked = self._subscriptions.ask(name, self._loop.time(), consistency if barrier is None else Consistency.STALE)
-        self._one_shot_reads.add(OneShotRead(asked, consistency, barrier, tell, since, began, timeout_s))
+        self._one_shot_reads.add(OneShotRead(asked, consistency, barrier, on_done, since, began, timeout_s))
 
-    def _ask_after(self, name: Topic, tell: Tell, began: float, reached: asyncio.Future[Barrier]) -> None:
-        """Continues a one-shot read when its barrier is done, and passes the result or the error to ``tell``."""
+    def _ask_after(self, name: Topic, on_done: ReadCallback, began: float, reached: asyncio.Future[Barrier]) -> None:
+        """Continues a one-shot read when its barrier is done, and passes the result or the error to ``on_done``."""
         try:
             barrier = reached.result()
             if (reading := self.peek((name,), barrier)) is None:
-                self._start_one_shot_read(name, tell, barrier.consistency, barrier, began, self.hold_s)
+                self._start_one_shot_read(name, on_done, barrier.consistency, barrier, began, self.hold_s)
                 return
         except RostraError as error:
-            tell(error)
+            on_done(error)
         else:
-            tell(reading)
+            on_done(reading)
 
     def _reading_of(self, one_shot: OneShotRead) -> Reading | None:
         """Returns the result of a one-shot read, or None if no response that is fresh enough has arrived."""
@@ -457,11 +457,11 @@ class Hub:
         name, now = self._name_in(topics), self._loop.time()
         if name is None or timeout_s < 2 * LATE_S or not (self._needs_no_barrier and self._can_ask(name, now)):
             return None
-        told: asyncio.Future[Reading | RostraError | None] = self._loop.create_future()
+        result: asyncio.Future[Reading | RostraError | None] = self._loop.create_future()
         self._start_one_shot_read(
-            name, lambda outcome: None if told.done() else told.set_result(outcome), consistency, None, now, timeout_s
+            name, lambda outcome: None if result.done() else result.set_result(outcome), consistency, None, now, timeout_s
         )
-        if isinstance(outcome := await told, RostraError):
+        if isinstance(outcome := await result, RostraError):
             raise outcome
         return outcome
 

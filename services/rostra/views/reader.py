@@ -35,7 +35,7 @@ class Reading(Struct, frozen=True):
     consistency: Consistency
 
 
-Tell: TypeAlias = Callable[[Reading | RostraError | None], None]
+ReadCallback: TypeAlias = Callable[[Reading | RostraError | None], None]
 """Receives what ``Reader.read`` would return or raise. None means that the token's permissions have changed: call ``read`` instead."""
 
 
@@ -72,8 +72,8 @@ class Reader(Protocol):
         list if that can serve the lookup, otherwise the view of ``topic``."""
         ...
 
-    def ask(self, topic: Topic, tell: Tell) -> bool:
-        """Starts a stale read of one service or node without a task, after ``peek`` has returned None. Calls ``tell`` once, in a later
+    def ask(self, topic: Topic, on_done: ReadCallback) -> bool:
+        """Starts a stale read of one service or node without a task, after ``peek`` has returned None. Calls ``on_done`` once, in a later
         callback of the event loop. Returns False, and does nothing, if the caller has to use ``read``."""
         ...
 
@@ -107,7 +107,7 @@ class BarrierReader(Reader, Protocol):
         """Returns the views if ``barrier``, which was reached, covers them all. Otherwise returns None; call ``read`` then."""
         ...
 
-    def ask(self, topic: Topic, tell: Tell, consistency: Consistency = Consistency.STALE) -> bool:
+    def ask(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
         """Starts a read of one service or node that is as fresh as ``consistency`` demands; the caller needs no barrier and no ``peek``.
         Returns False if the name is subscribed, or if no server is available now."""
         ...

@@ -19,7 +19,7 @@ from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import MissingView
 from rostra.dns.core.wire import Transport
 from rostra.errors import NoLeader, NotReady
-from rostra.views.reader import Reading, Tell
+from rostra.views.reader import ReadCallback, Reading
 from rostra.views.view import View
 
 PASSING, WARNING, CRITICAL = HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL
@@ -95,7 +95,7 @@ class Catalog:
         reading = self.peek((topic,))
         return None if reading is None else reading.views[0]
 
-    def ask(self, topic: Topic, tell: Tell) -> bool:
+    def ask(self, topic: Topic, on_done: ReadCallback) -> bool:
         """Leaves every name to ``read``. ``test_first_questions`` has a real hub."""
         return False
 

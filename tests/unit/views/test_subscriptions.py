@@ -413,7 +413,7 @@ def test_a_snapshot_like_a_view_that_is_gone_or_ahead_is_asked_for_again(example
 
 
 def test_a_server_that_lags_does_not_bring_back_an_answer_that_is_known_to_have_changed(subscriptions: Subscriptions) -> None:
-    subscriptions.open(CLUSTER, tells_changes=True)
+    subscriptions.open(CLUSTER, has_change_notices=True)
     answer(subscriptions, WEB, "a")
     subscriptions.notice(KeptNotice(subscriptions.kept(WEB).mark, changed_index=20))
     web = ask_a_server_that_lags(subscriptions)
@@ -443,7 +443,7 @@ def test_an_answer_of_a_former_cluster_does_not_serve_while_it_is_asked_again(su
 
 
 def test_a_confirmed_answer_still_serves_after_a_move_to_a_server_that_tells_no_changes(subscriptions: Subscriptions) -> None:
-    subscriptions.open(CLUSTER, tells_changes=True)
+    subscriptions.open(CLUSTER, has_change_notices=True)
     answer(subscriptions, WEB, "a")
     subscriptions.confirmations.heard_at = 10 * RECENT_S
     subscriptions.close()
@@ -457,7 +457,7 @@ def test_confirmations_that_a_lost_server_owes_are_requested_from_the_next(subsc
         answer(subscriptions, Topic(TopicKind.SERVICE, f"s{number}"), "a")
     for _ in range(2):
         subscriptions.close()
-        subscriptions.open(CLUSTER, tells_changes=True)
+        subscriptions.open(CLUSTER, has_change_notices=True)
         assert len(subscriptions.confirmations.take(subscriptions.history.name)) == MAX_IN_FLIGHT
 
 

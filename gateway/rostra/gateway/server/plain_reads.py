@@ -136,8 +136,8 @@ class PlainReads:
     def _read_name(self, cycle: Asker, form: NameForm, secret: str, permissions: TokenPermissions) -> bool:
         if self._in_process is None:
             topic = Topic(form.kind, cycle.head.tail, permissions.visible.get(form.kind, ""))
-            tell = partial(self._told, cycle, form, topic, permissions)
-            return self._is_plain(form, topic, permissions) and self._reader.ask(topic, tell, form.consistency)
+            on_result = partial(self._on_name_result, cycle, form, topic, permissions)
+            return self._is_plain(form, topic, permissions) and self._reader.ask(topic, on_result, form.consistency)
         if (response := self.name_now(form, cycle.head.tail, secret, permissions)) is not None:
             cycle.send(response)
         return response is not None
@@ -151,7 +151,7 @@ class PlainReads:
             ((topic,), form.lookup.key, form.text)
         )
 
-    def _told(
+    def _on_name_result(
         self, cycle: Asker, form: NameForm, topic: Topic, permissions: TokenPermissions, outcome: Reading | RostraError | None
     ) -> None:
         if cycle.is_gone:

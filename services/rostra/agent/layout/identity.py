@@ -111,28 +111,30 @@ class NodeIdentity(Part):
     async def _compare_with_gossip(self) -> None:
         search, known, failures = self.search, self._facts, self._own.link_failures
         if search.is_confirmed:
-            told = rules.with_id_of_log(search.setup, known, replace(await search.facts_of_gossip(), enforces=known.enforces))
+            reported = rules.with_id_of_log(search.setup, known, replace(await search.facts_of_gossip(), enforces=known.enforces))
         else:
-            told, _ = await search.ask()
-        survey = await search.survey(known, told)
+            reported, _ = await search.ask()
+        survey = await search.survey(known, reported)
         log_id = next((each.log_node_id for each in self._control.node.listed() if each.log_node_id), "")
         wrong_for_s = search.wrong.elapsed_s or 0
-        decision = rules.while_running(search.setup, known, told, wrong_for_s, survey, is_confirmed=search.is_confirmed, log_id=log_id)
+        decision = rules.while_running(search.setup, known, reported, wrong_for_s, survey, is_confirmed=search.is_confirmed, log_id=log_id)
         if decision is Decision.ASK_AGAIN:
             search.wrong.start()
         elif decision is Decision.ACCEPT:
             search.wrong.reset()
             search.is_confirmed = True
-            self._facts = replace(known, cluster=told.cluster or known.cluster, joined_cluster=told.joined_cluster or known.joined_cluster)
-            if not rules.awaits_cluster(search.setup, known, told):
-                self._facts = replace(self._facts, seen_at_s=told.seen_at_s)
+            self._facts = replace(
+                known, cluster=reported.cluster or known.cluster, joined_cluster=reported.joined_cluster or known.joined_cluster
+            )
+            if not rules.awaits_cluster(search.setup, known, reported):
+                self._facts = replace(self._facts, seen_at_s=reported.seen_at_s)
                 self._checked_failures = failures
         else:
             self.has_changed = True
             if search.is_confirmed:  # the next start then need not wait for a stale name again
-                self._facts = replace(known, identity=told.identity, cluster=told.cluster or known.cluster)
+                self._facts = replace(known, identity=reported.identity, cluster=reported.cluster or known.cluster)
             if rules.was_rebuilt(search.setup, survey):
-                log.warning("the server was rebuilt: this process starts again", extra={"was": known.cluster, "is": told.cluster})
+                log.warning("the server was rebuilt: this process starts again", extra={"was": known.cluster, "is": reported.cluster})
             else:
                 log.warning("gossip is back, and describes the node differently: this process starts again")
 

@@ -112,47 +112,47 @@ class Decision(enum.Enum):
     REFUSE = enum.auto()
 
 
-def relation(setup: Setup, known: NodeFacts, told: NodeFacts) -> Relation:
+def relation(setup: Setup, known: NodeFacts, reported: NodeFacts) -> Relation:
     """Compares the stored node with the reported one. They are the same node if they have the same ID or the same name.
 
     With a node key, the clusters are not compared, because only the server's own gossip process can respond.
     """
-    was, now = known.identity, told.identity
+    was, now = known.identity, reported.identity
     if was.id != now.id and (was.name, was.datacenter) != (now.name, now.datacenter):
         return Relation.OTHER_NODE
-    if clusters_differ(known.cluster, told.cluster) and not setup.has_node_key:
+    if clusters_differ(known.cluster, reported.cluster) and not setup.has_node_key:
         return Relation.OTHER_CLUSTER
     return Relation.SAME if was.id == now.id else Relation.NEW_ID
 
 
-def with_id_of_log(setup: Setup, known: NodeFacts | None, told: NodeFacts) -> NodeFacts:
+def with_id_of_log(setup: Setup, known: NodeFacts | None, reported: NodeFacts) -> NodeFacts:
     """Returns gossip's facts, but with the stored node ID if this process has a Raft log and gossip has a new ID.
 
     Raft identifies a server by its ID, so the process keeps it, and gossip adopts it from the process's report.
     """
-    if known is None or not (known.has_log and told.takes_log_id) or relation(setup, known, told) is not Relation.NEW_ID:
-        return told
-    return replace(told, identity=replace(told.identity, id=setup.configured.get("node_id", known.identity.id)))
+    if known is None or not (known.has_log and reported.takes_log_id) or relation(setup, known, reported) is not Relation.NEW_ID:
+        return reported
+    return replace(reported, identity=replace(reported.identity, id=setup.configured.get("node_id", known.identity.id)))
 
 
-def at_start(setup: Setup, last: NodeFacts | None, told: NodeFacts, wrong_for_s: float, survey: Survey | None = None) -> Decision:
+def at_start(setup: Setup, last: NodeFacts | None, reported: NodeFacts, wrong_for_s: float, survey: Survey | None = None) -> Decision:
     """Returns the decision for a starting process.
 
     ``last`` has the facts of the previous run. ``wrong_for_s`` is the time since gossip first reported an unexpected node.
     """
-    found = relation(setup, last or told, told)
-    is_contradicted = bool(contradicted_key(setup, with_id_of_log(setup, last, told).identity))
+    found = relation(setup, last or reported, reported)
+    is_contradicted = bool(contradicted_key(setup, with_id_of_log(setup, last, reported).identity))
     if (is_contradicted or found is not Relation.SAME) and setup.gossip is Address.NAME and wrong_for_s < STALE_NAME_S:
         return Decision.ASK_AGAIN
     is_other_copy = found is Relation.OTHER_CLUSTER and not was_rebuilt(setup, survey)
-    has_foreign_data = found is Relation.OTHER_NODE and last is not None and _is_bound_to_node(setup, last, told)
+    has_foreign_data = found is Relation.OTHER_NODE and last is not None and _is_bound_to_node(setup, last, reported)
     return Decision.REFUSE if is_contradicted or is_other_copy or has_foreign_data else Decision.ACCEPT
 
 
 def while_running(
     setup: Setup,
     known: NodeFacts,
-    told: NodeFacts,
+    reported: NodeFacts,
     wrong_for_s: float,
     survey: Survey | None = None,
     *,
@@ -164,18 +164,18 @@ def while_running(
     Once gossip has confirmed these facts, the process restarts only for a change of its own node. ``log_id`` is the node ID of the Raft
     log, according to gossip's process list.
     """
-    if (told.identity, told.enforces) == (known.identity, known.enforces) and not clusters_differ(told.cluster, known.cluster):
+    if (reported.identity, reported.enforces) == (known.identity, known.enforces) and not clusters_differ(reported.cluster, known.cluster):
         return Decision.ACCEPT
     if not is_confirmed:
         return Decision.RESTART
-    match relation(setup, known, told):
+    match relation(setup, known, reported):
         case Relation.SAME:
             follows = True
         case Relation.NEW_ID:
-            is_final = (told.identity.id == log_id and setup.gossip is not Address.NAME) or wrong_for_s >= STALE_NAME_S
-            follows = is_final and (told.takes_log_id or not known.identity.server)
+            is_final = (reported.identity.id == log_id and setup.gossip is not Address.NAME) or wrong_for_s >= STALE_NAME_S
+            follows = is_final and (reported.takes_log_id or not known.identity.server)
         case Relation.OTHER_CLUSTER:
-            follows = at_start(setup, known, told, wrong_for_s, survey) is Decision.ACCEPT
+            follows = at_start(setup, known, reported, wrong_for_s, survey) is Decision.ACCEPT
         case Relation.OTHER_NODE:
             follows = False
     return Decision.RESTART if follows and not setup.has_log_in_memory else Decision.ASK_AGAIN
@@ -197,9 +197,9 @@ def lacks_token(setup: Setup, last: NodeFacts | None, stored_slots: Collection[s
     return last is not None and bool(used.intersection(last.token_slots).difference(stored_slots))
 
 
-def may_have_predecessor(last: NodeFacts | None, told: NodeFacts, *, was_refused: bool, has_missed_gossip: bool) -> bool:
+def may_have_predecessor(last: NodeFacts | None, reported: NodeFacts, *, was_refused: bool, has_missed_gossip: bool) -> bool:
     """Whether another process may still run this one's sole role, without having reconnected to a gossip process that just started."""
-    is_new_in_old_cluster = last is None and bool(told.cluster)
+    is_new_in_old_cluster = last is None and bool(reported.cluster)
     return was_refused or (has_missed_gossip and is_new_in_old_cluster)
 
 
@@ -220,9 +220,9 @@ def may_take_free_role(refused_for_s: float, free_for_s: float, *, has_older_log
     return not may_be_forgotten or free_for_s >= RESTART_S
 
 
-def awaits_cluster(setup: Setup, known: NodeFacts, told: NodeFacts) -> bool:
+def awaits_cluster(setup: Setup, known: NodeFacts, reported: NodeFacts) -> bool:
     """Whether gossip must be queried again, because it has not yet reported the cluster that this process must store."""
-    named = told.cluster if known.identity.server else told.joined_cluster
+    named = reported.cluster if known.identity.server else reported.joined_cluster
     return not named and (setup.gossip is not Address.SOCKET or bool(known.cluster))
 
 
@@ -252,11 +252,11 @@ def clusters_differ(one: str, other: str) -> bool:
     return bool(one and other) and one != other
 
 
-def _is_bound_to_node(setup: Setup, last: NodeFacts, told: NodeFacts) -> bool:
+def _is_bound_to_node(setup: Setup, last: NodeFacts, reported: NodeFacts) -> bool:
     """Whether the process has data that belongs to its former node, and so must not switch to another node.
 
     A client's gossip process may have no persistent directory or name, so a client's registrations may follow it within the cluster.
     """
     has_data = not setup.roles.isdisjoint({"consensus", "local"}) and setup.gossip is not Address.SOCKET
-    may_follow = not (last.identity.server or told.identity.server or clusters_differ(last.joined_cluster, told.joined_cluster))
+    may_follow = not (last.identity.server or reported.identity.server or clusters_differ(last.joined_cluster, reported.joined_cluster))
     return has_data and not may_follow

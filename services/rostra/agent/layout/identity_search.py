@@ -116,8 +116,8 @@ class IdentitySearch:
             catch_up = CatchUp(self._settings, self._wiring.certificates, self.gossip)
         while True:
             try:
-                told, decision = await self.ask()
-                if decision is not Decision.ACCEPT or await self._is_role_free(told):
+                reported, decision = await self.ask()
+                if decision is not Decision.ACCEPT or await self._is_role_free(reported):
                     break
                 self._wiring.reconnect("gossip")
                 await asyncio.sleep(RESPONSE_S)
@@ -141,10 +141,10 @@ class IdentitySearch:
                 log.log(level, "waiting for gossip", extra=fields)
             await asyncio.sleep(AGAIN_S)
         if decision is not Decision.ACCEPT:
-            raise RostraError(f"{self._refusal(told)} (-gossip {self._settings.roles.gossip[0]} leads to {described(told)})")
+            raise RostraError(f"{self._refusal(reported)} (-gossip {self._settings.roles.gossip[0]} leads to {described(reported)})")
         self.wrong.reset()
         self.is_confirmed = True
-        return told
+        return reported
 
     async def facts_of_gossip(self) -> NodeFacts:
         """Returns the facts that gossip reports. Raises ``RostraError`` if gossip does not respond."""
@@ -153,30 +153,30 @@ class IdentitySearch:
         except Unsupported:  # the name leads to another role
             self._wiring.reconnect("gossip")
             raise
-        told = NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
-        return replace(told, takes_log_id=version_order(status.build) >= version_order("0.12"))
+        reported = NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
+        return replace(reported, takes_log_id=version_order(status.build) >= version_order("0.12"))
 
     async def ask(self) -> tuple[NodeFacts, Decision]:
         """Returns gossip's facts, and the decision on them. Raises ``RostraError`` if it does not respond, or its name may be stale."""
-        told = await self.facts_of_gossip()
-        survey = None if self._last is None else await self.survey(self._last, told)
-        decision = rules.at_start(self.setup, self._last, told, self.wrong.elapsed_s or 0, survey)
+        reported = await self.facts_of_gossip()
+        survey = None if self._last is None else await self.survey(self._last, reported)
+        decision = rules.at_start(self.setup, self._last, reported, self.wrong.elapsed_s or 0, survey)
         if decision is Decision.ASK_AGAIN:
             self.wrong.start()
             self._wiring.reconnect("gossip")
-            raise StaleName(f"the name leads to {described(told)}")
-        told = rules.with_id_of_log(self.setup, self._last, told)
-        return replace(told, enforces=await self._does_only_gossip_enforce(told.identity)), decision
+            raise StaleName(f"the name leads to {described(reported)}")
+        reported = rules.with_id_of_log(self.setup, self._last, reported)
+        return replace(reported, enforces=await self._does_only_gossip_enforce(reported.identity)), decision
 
-    async def survey(self, known: NodeFacts, told: NodeFacts) -> Survey | None:
+    async def survey(self, known: NodeFacts, reported: NodeFacts) -> Survey | None:
         """Collects evidence on whether the server was rebuilt. Returns None unless gossip reports another cluster, and lists its
         processes."""
-        if rules.relation(self.setup, known, told) is not Relation.OTHER_CLUSTER or (listed := await self._list_processes()) is None:
+        if rules.relation(self.setup, known, reported) is not Relation.OTHER_CLUSTER or (listed := await self._list_processes()) is None:
             return None
         unseen_for_s = time.time() - known.seen_at_s
         return Survey(
             taken_roles=frozenset(role for each in listed.processes if each.pinned_cluster != known.cluster for role in each.roles),
-            is_source_in_cluster=await self._is_source_in(told.cluster),
+            is_source_in_cluster=await self._is_source_in(reported.cluster),
             is_newer=listed.HasField("new_for_ms") and listed.new_for_ms / 1000 < unseen_for_s,
         )
 
@@ -211,10 +211,10 @@ class IdentitySearch:
             return True
         return any(each.name == identity.name and enforces(each.tags) for each in members)
 
-    async def _is_role_free(self, told: NodeFacts) -> bool:
+    async def _is_role_free(self, reported: NodeFacts) -> bool:
         if not (roles := SOLE_ROLES.intersection(self._settings.roles.run)):
             return True
-        yields = rules.may_have_predecessor(self._last, told, was_refused=self._was_refused, has_missed_gossip=self._has_missed_gossip)
+        yields = rules.may_have_predecessor(self._last, reported, was_refused=self._was_refused, has_missed_gossip=self._has_missed_gossip)
         process = NodeProcess(id=SUCCESSOR if yields else "first", roles=roles, version=VERSION, host=gethostname())
         try:
             await require_role(self._wiring.unaddressed("gossip"), process)
@@ -235,15 +235,15 @@ class IdentitySearch:
             log.warning("the other process has stopped: this one has older data, and waits for its return", extra=about)
         return may_take
 
-    def _refusal(self, told: NodeFacts) -> str:
-        if not (key := rules.contradicted_key(self.setup, told.identity)):
+    def _refusal(self, reported: NodeFacts) -> str:
+        if not (key := rules.contradicted_key(self.setup, reported.identity)):
             assert self._last is not None
-            has_other_log = self._last.has_log and rules.relation(self.setup, self._last, told) is Relation.OTHER_CLUSTER
+            has_other_log = self._last.has_log and rules.relation(self.setup, self._last, reported) is Relation.OTHER_CLUSTER
             way_out = TO_ACCEPT_LOG if has_other_log else f"To move the directory to that node, delete {self._file}"
             return f"the data directory belongs to {described(self._last)}. {OWN_DIRECTORY}, and that -gossip is right. {way_out}"
         if key == "node_id" and self.setup.has_node_key:
             return "gossip has another key: give each process of the server the same -node-key-file, and this one an empty directory"
-        mine, theirs = self.setup.configured[key], rules.values_by_key(told.identity)[key]
+        mine, theirs = self.setup.configured[key], rules.values_by_key(reported.identity)[key]
         return f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node"
 
     async def _without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:

@@ -186,13 +186,13 @@ def _server_port(
     for_tokens.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, operators)
 
     async def standing(peer: Peer, context: Any) -> Standing:
-        if names.can_tell:
+        if names.can_authenticate:
             return Standing.YES if names.proves(peer, context.auth_context()) else Standing.NO
         if permissions.is_on:
             return await consensus.ticket_check.standing(context, needs_ticket=peer is Peer.AGENT)
         return Standing.FOR_NOW if permissions.may_change else Standing.YES
 
-    if settings.acl.enabled and not names.can_tell:
+    if settings.acl.enabled and not names.can_authenticate:
         log.warning(
             "access control does not stop a program that joins gossip as a server, or that can read or redirect the traffic between "
             "servers: it gets all tokens, and can write to the log",
@@ -211,11 +211,11 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, permissions
             return Standing.YES if names.proves(Peer.NODE, properties) or names.has_own_key(properties) else Standing.NO
         if process.settings.admission.node_key and peer is not Peer.AGENT:  # with a compromised CA, anyone can have a server's certificate
             return Standing.YES if names.has_own_key(context.auth_context()) else Standing.NO
-        return Standing.YES if not names.can_tell or names.proves(peer, context.auth_context()) else Standing.NO
+        return Standing.YES if not names.can_authenticate or names.proves(peer, context.auth_context()) else Standing.NO
 
     host = address.rpartition(":")[0].strip("[]")
     has_unjudged = process.wiring.is_here("consensus") or process.wiring.is_here("gossip")
-    if process.settings.acl.enabled and has_unjudged and not names.can_tell and (not is_local(host) or is_unspecified(host)):
+    if process.settings.acl.enabled and has_unjudged and not names.can_authenticate and (not is_local(host) or is_unspecified(host)):
         log.warning(
             "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},

@@ -21,7 +21,7 @@ LOOK_S: Final = 5.0
 """Shortest time between two reads of the member list."""
 SOUND_S: Final = 10.0
 """How long a server must appear healthy. Its own tag takes time to arrive, and clients take time to reconnect after an outage."""
-_NEVER_TELL: Final = ("0.1.", "0.2.", "0.3.", "0.4.", "0.5.")
+_VERSIONS_WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.", "0.4.", "0.5.")
 
 
 class Isolation:
@@ -33,15 +33,15 @@ class Isolation:
         self._datacenter = datacenter
         self._looked_at = -math.inf
         self._sound_since = math.inf
-        self.is_told = False
+        self.is_announced = False
 
     async def look(self, now: float, *, is_stale: bool) -> None:
-        """Updates ``is_told``. ``is_stale`` is true if no server confirms the views of the process that runs the node's checks."""
+        """Updates ``is_announced``. ``is_stale`` is true if no server confirms the views of the process that runs the node's checks."""
         if not is_stale:
-            self.is_told = False
+            self.is_announced = False
             self._sound_since = math.inf
             return
-        if self.is_told or now - self._looked_at < LOOK_S:
+        if self.is_announced or now - self._looked_at < LOOK_S:
             return
         self._looked_at = now
         try:
@@ -50,8 +50,8 @@ class Isolation:
             return
         servers = {each.name: each.tags for each in members if is_server(each.tags, self._datacenter)}
         self._sound_since = min(self._sound_since, now) if any(map(_is_sound, servers.values())) else math.inf
-        self.is_told = self._node in servers or now - self._sound_since >= SOUND_S
+        self.is_announced = self._node in servers or now - self._sound_since >= SOUND_S
 
 
 def _is_sound(tags: Mapping[str, str]) -> bool:
-    return not (reaches_no_server(tags) or down_roles(tags) or tags.get("build", "").startswith(_NEVER_TELL))
+    return not (reaches_no_server(tags) or down_roles(tags) or tags.get("build", "").startswith(_VERSIONS_WITHOUT_TAG))

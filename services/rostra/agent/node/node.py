@@ -121,7 +121,7 @@ class Node:
         """Yields the new log lines of all processes. If a process cannot be reached, this one logs a line that names it."""
         order = ProcessOrder(logs=StreamLogsRequest(level=level, json=as_json))
         lines: asyncio.Queue[Sequence[StreamLogsResponse]] = asyncio.Queue(1)
-        tell = partial(log.log, max(logging.WARNING, LEVELS[level]), "the monitor misses the log of a process")
+        warn_missed = partial(log.log, max(logging.WARNING, LEVELS[level]), "the monitor misses the log of a process")
 
         async def read_own() -> None:
             async with contextlib.aclosing(self.own.outcomes(order)) as outcomes:
@@ -129,20 +129,20 @@ class Node:
                     await lines.put(outcome.lines)
 
         async def read_others() -> None:
-            told: Mapping[str, str] = {}
+            warned: Mapping[str, str] = {}
             while True:
                 try:
                     async with contextlib.aclosing(self._relayed(order, None)) as responses:
                         async for response in responses:
-                            told = {}
+                            warned = {}
                             if response.outcome.error:
-                                tell(extra={"missed": response.process, "reason": response.outcome.error})
+                                warn_missed(extra={"missed": response.process, "reason": response.outcome.error})
                             await lines.put(response.outcome.lines)
                 except RostraError as error:
                     missed = self._all_missed(error)
-                    for name in missed.keys() - told.keys():
-                        tell(extra={"missed": name, "reason": missed[name]})
-                    told = missed
+                    for name in missed.keys() - warned.keys():
+                        warn_missed(extra={"missed": name, "reason": missed[name]})
+                    warned = missed
                 await asyncio.sleep(AGAIN_S)
 
         async with StreamTasks() as tasks:

@@ -432,7 +432,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         servers depend on them.
         """
         troubles = [each for process in self._roster.processes for each in troubles_of(process)] if pool == LAN else []
-        if pool == LAN and self._isolation.is_told:
+        if pool == LAN and self._isolation.is_announced:
             troubles.append(Trouble(NO_SERVER))
         value = trouble_tag(troubles)
         states = self._role_states() if pool == LAN else {}

@@ -29,7 +29,7 @@ class PeerNames:
         certificates.when_changed.append(self._note_own)
 
     @property
-    def can_tell(self) -> bool:
+    def can_authenticate(self) -> bool:
         """Whether certificates reliably identify servers: every caller must present one, and only servers have a server's name.
 
         Without ``verify_server_hostname``, a server may have any name, and a client may have a server's.

@@ -67,7 +67,7 @@ class DatacenterViews(Part):
         self._make_link_hub = make_link_hub
         self._known: Mapping[str, Datacenter] = {}
         self._taken: Sequence[Datacenter] | None = ()
-        self._told: Mapping[str, Datacenter] = {}
+        self._streamed: Mapping[str, Datacenter] = {}
         self._must_poll = asyncio.Event()
         self._hubs: dict[str, Hub] = {}
         self._link_hubs: dict[str, LinkHub] = {}
@@ -84,12 +84,12 @@ class DatacenterViews(Part):
             return
         self._taken = datacenters
         if datacenters is None:
-            self._told = {}
+            self._streamed = {}
             self._must_poll.set()
             return
         self._must_poll.clear()
         if datacenters:
-            self._known = self._told = self._others(datacenters)
+            self._known = self._streamed = self._others(datacenters)
             self._close_link_hubs()
 
     def knows(self, datacenter: str) -> bool:
@@ -158,7 +158,7 @@ class DatacenterViews(Part):
         found = await self._catalogs.list_datacenters()
         # The caller may use these names immediately. But the response may be older than the list from the stream, which is not resent. An
         # outdated response must not bring back a removed link, so only the stream adds links.
-        self._known = {**self._others([each for each in found if not each.is_link]), **self._told}
+        self._known = {**self._others([each for each in found if not each.is_link]), **self._streamed}
         self._close_link_hubs()
         return [each.name for each in found]
 

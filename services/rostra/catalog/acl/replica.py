@@ -92,17 +92,17 @@ class AccessReplica:
             self._judge()
             await asyncio.sleep(LOOK_S)
 
-    def _learn(self, told: Replication) -> None:
+    def _learn(self, reported: Replication) -> None:
         """Adopts the status that the leader has reported."""
         if self._leader.is_here:  # this server has become the leader since the request was sent
             return
-        if told.last_success_ns:
-            age_s = told.success_age_ms / 1000 or (self._clock_ns() - told.last_success_ns) / 1e9  # version 0.4 sends only the date
+        if reported.last_success_ns:
+            age_s = reported.success_age_ms / 1000 or (self._clock_ns() - reported.last_success_ns) / 1e9  # version 0.4 sends only the date
             self._age.proven(_now() - max(0.0, age_s))
-            self._status = replace(self._status, index=told.index, last_success_ns=told.last_success_ns)
-        if told.error:
+            self._status = replace(self._status, index=reported.index, last_success_ns=reported.last_success_ns)
+        if reported.error:
             self._age.failed(_now())
-        self._status = replace(self._status, last_error_ns=told.last_error_ns, error=told.error)
+        self._status = replace(self._status, last_error_ns=reported.last_error_ns, error=reported.error)
 
     def _judge(self) -> None:
         if self._age.is_stale(_now()):

@@ -79,17 +79,17 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
                 return await self._at_leader("GetVirtualNode", kind, request, agentless_pb2.GetVirtualNodeResponse, ATTEMPT_S)
 
     async def ReportReplica(self, request: agentless_pb2.ReportReplicaRequest, context: Any) -> Any:
-        told = request.replica
-        if not told.name or told.ByteSize() > MAX_REPORT_BYTES:
+        replica = request.replica
+        if not replica.name or replica.ByteSize() > MAX_REPORT_BYTES:
             raise BadRequest(f"replica needs a name, and can have at most {MAX_REPORT_BYTES} bytes", field="replica")
         if len(request.heartbeats) > MAX_CARRIED:
             raise BadRequest(f"a report can have at most {MAX_CARRIED} heartbeats", field="heartbeats")
         return await self._ask_leader("ReportReplica", request, partial(self._take_report, request), CHANGE_ATTEMPT_S)
 
     async def _take_report(self, request: agentless_pb2.ReportReplicaRequest) -> agentless_pb2.ReportReplicaResponse:
-        presence, told, now = self._heartbeats.presence, request.replica, asyncio.get_running_loop().time()
-        name, version = printable(told.name), printable(told.version)
-        presence.report(ConnectedReplica(name=name, version=version, is_gateway=told.is_gateway, address=client_addresses()[0]), now)
+        presence, replica, now = self._heartbeats.presence, request.replica, asyncio.get_running_loop().time()
+        name, version = printable(replica.name), printable(replica.version)
+        presence.report(ConnectedReplica(name=name, version=version, is_gateway=replica.is_gateway, address=client_addresses()[0]), now)
         response = agentless_pb2.ReportReplicaResponse(takes_heartbeats=True)
         if await self._is_admitted():
             response.expects_pace = request.keeps_pace and bool(self._state.store.virtual.nodes)

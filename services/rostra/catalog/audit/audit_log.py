@@ -20,7 +20,7 @@ from rostra.common.model.changes import Command
 from rostra.common.rpc.caller import TOKEN, client_addresses
 from rostra.errors import Busy, PermissionDenied, RostraError, Unavailable, UnknownOutcome
 
-Tell = Callable[[CommandOutcome], None]
+OutcomeCallback = Callable[[CommandOutcome], None]
 
 CLIENT_LEFT: Final = CommandOutcome(0, UnknownOutcome("the client left before the outcome was known"))
 
@@ -112,24 +112,26 @@ class TaskRecording(Recording):
 class StreamRecording:
     """Records a write that arrived on a stream, and for which no task waits.
 
-    Pass this object to ``CommandWriter.start`` as the callback; it records the outcome and then calls ``tell``. ``client`` is the client
+    Pass this object to ``CommandWriter.start`` as the callback; it records the outcome and then calls ``on_done``. ``client`` is the client
     address reported by the agent that forwards the write, or empty if the stream's peer is the client itself.
     """
 
-    __slots__ = ("_audit", "_began_ns", "_command", "_request_id", "_tell", "_writer")
+    __slots__ = ("_audit", "_began_ns", "_command", "_on_done", "_request_id", "_writer")
 
-    def __init__(self, audit: AuditLog, command: Command, request_id: bytes, caller: Caller | None, client: str, tell: Tell) -> None:
+    def __init__(
+        self, audit: AuditLog, command: Command, request_id: bytes, caller: Caller | None, client: str, on_done: OutcomeCallback
+    ) -> None:
         address, agent = client_addresses()
         self._audit = audit
         self._command = command
         self._request_id = request_id
         self._writer = _writer(caller, client, address) if client else _writer(caller, address, agent)
-        self._tell = tell
+        self._on_done = on_done
         self._began_ns = audit.clock_ns()
 
     def __call__(self, outcome: CommandOutcome) -> None:
         self._end(outcome)
-        self._tell(outcome)
+        self._on_done(outcome)
 
     def leave(self) -> None:
         """Records an unknown outcome, because the stream closed before the write finished."""

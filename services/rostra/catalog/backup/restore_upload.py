@@ -133,14 +133,14 @@ async def restore(
         jump_warnings: list[str] = []
         if is_other_log:
             jump_warnings = await jump_over(reader.meta.saved, state().applied_index, partial(_propose_jump, propose), jump, time.time())
-        first, started, told = maker.first_part(state().applied_index), time.perf_counter(), 0.0
+        first, started, reported_at = maker.first_part(state().applied_index), time.perf_counter(), 0.0
         raises_lock_indexes = is_other_log and _can_raise_lock_indexes(reader, state().applied_index)
         is_guarded = terms is not None and await _begin_guarded(propose, first, terms, state)
         number, done = int(is_guarded), 0
         async for frames in spool.parts():
-            if time.perf_counter() >= told + PROGRESS_EVERY_S:
+            if time.perf_counter() >= reported_at + PROGRESS_EVERY_S:
                 yield RestoreProgress(done, spool.size)
-                told = time.perf_counter()
+                reported_at = time.perf_counter()
             done += LENGTH.size + len(frames)
             before = state().store.access
             part = replace(first, number=number, frames=frames)

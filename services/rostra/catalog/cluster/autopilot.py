@@ -59,7 +59,7 @@ RETURN_S: Final = 60.0
 """How long a removed server is not added again although gossip shows it alive. It is leaving, or an operator removed it on purpose."""
 
 
-MAX_TOLD: Final = 64
+MAX_LOGGED: Final = 64
 """Maximum number of log lines that are remembered so that each is written only once."""
 LOST_AFTER_S: Final = 3.0
 """Raft has lost a server that it has not heard from for this long."""
@@ -321,7 +321,7 @@ class Autopilot:
         self._departures = Departures()
         self._turns = Turns()
         self._absences: Absences[str] = Absences()
-        self._told: set[str] = set()
+        self._logged: set[str] = set()
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -329,7 +329,7 @@ class Autopilot:
             try:
                 await self._look()
             except RostraError as error:
-                self._tell(f"raft membership not changed: {error}")
+                self._log_once(f"raft membership not changed: {error}")
             await next_beat(INTERVAL_S)
 
     async def state(self) -> AutopilotState:
@@ -392,9 +392,9 @@ class Autopilot:
         )
         change = self._turns.choose(list(due_changes(seen, self._settings())))
         if change is None:
-            self._told.clear()
+            self._logged.clear()
             return
-        self._tell(f"{change.kind.value}: {change.member.node_name} ({change.reason})")
+        self._log_once(f"{change.kind.value}: {change.member.node_name} ({change.reason})")
         act = {
             ChangeKind.ADD: self._consensus.add_learner,
             ChangeKind.MOVE: self._consensus.add_learner,
@@ -413,10 +413,10 @@ class Autopilot:
             if alive and not is_lost(member):
                 self._stable_since[store_of(member)] = before.get(store_of(member), now)
 
-    def _tell(self, what: str) -> None:
+    def _log_once(self, what: str) -> None:
         """Logs a line only once, until no change is due. A failed change is retried every tick, and usually fails for the same reason."""
-        if what not in self._told:
-            if len(self._told) >= MAX_TOLD:
-                self._told.clear()
-            self._told.add(what)
+        if what not in self._logged:
+            if len(self._logged) >= MAX_LOGGED:
+                self._logged.clear()
+            self._logged.add(what)
             log.info("%s", what)

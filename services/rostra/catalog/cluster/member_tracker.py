@@ -58,14 +58,14 @@ class MemberTracker:
         """The cached value of ``servers``, or None if it must be recomputed."""
         self._dirty: set[str] = set()
         self._whole = True
-        self._told = asyncio.Event()
+        self._has_list = asyncio.Event()
         self._current_since: float | None = None
 
     async def wait_for_list(self, limit_s: float) -> None:
         """Waits for the first member list since this process started, for at most ``limit_s``."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
-                await self._told.wait()
+                await self._has_list.wait()
 
     @property
     def is_current(self) -> bool:
@@ -154,7 +154,7 @@ class MemberTracker:
         match event:
             case Members():
                 self._members = {member.name: member for member in event.members}
-                self._told.set()
+                self._has_list.set()
                 if self._current_since is None:
                     self._current_since = time.monotonic()
                 self.settled, self._whole = event.settled, True

@@ -70,7 +70,7 @@ class Results:
         """Whether this request has been applied before. If its subject is not remembered, a matching ID is enough."""
         return request_id in self._results and self._subjects.get(request_id) in (None, subject_of(command))
 
-    def as_told(self, request_id: bytes, subject: bytes, outcome: CommandOutcome) -> CommandOutcome:
+    def outcome_for_subject(self, request_id: bytes, subject: bytes, outcome: CommandOutcome) -> CommandOutcome:
         """Returns ``outcome``, which is stored under ``request_id``, if it has this subject. Otherwise returns an outcome with an error."""
         first = self._subjects.get(request_id)
         if first is None:

@@ -140,7 +140,7 @@ class CatalogLists:
         page = NamedPage(request, "coordinates", parts=2, max_bytes=RAISED_BYTES)
         page.page_bytes *= COORDINATE_PAGES
         nodes = Entries(self._store, page).of_table(lambda store: store.nodes)
-        told = (
+        stored = (
             ((key, node.name), None if node.coordinate is None or node.name in of_members else (node.name, node.coordinate))
             for key, node in nodes
         )
@@ -148,10 +148,10 @@ class CatalogLists:
         time_slice = await begin_request()
         found: Iterable[tuple[Key, tuple[str, Coordinate] | None]]
         if page.is_whole:
-            found = await sorted_in_slices(chain(told, gossiped), lambda entry: entry[0][1], time_slice)
+            found = await sorted_in_slices(chain(stored, gossiped), lambda entry: entry[0][1], time_slice)
         else:
             behind = await sorted_in_slices((entry for entry in gossiped if entry[0] > page.after), itemgetter(0), time_slice)
-            found = merge(told, behind, key=itemgetter(0))
+            found = merge(stored, behind, key=itemgetter(0))
 
         def shown(named: tuple[str, Coordinate]) -> gossip_pb2.MemberCoordinate | None:
             name, coordinate = named

@@ -113,7 +113,7 @@ class LeadershipWatch:
         elif self._leaderless_since is None:
             self._leaderless_since = self._clock()
         if _leader_of(old) != _leader_of(leadership):
-            self._tell()
+            self._notify_listeners()
 
     def _lose(self) -> None:
         """Forgets the leader after the stream to consensus broke. ``last_contact_ms`` continues to grow."""
@@ -123,9 +123,9 @@ class LeadershipWatch:
         if self._leaderless_since is None:
             self._leaderless_since = self._clock()
         if _leader_of(old) != _leader_of(lost):
-            self._tell()
+            self._notify_listeners()
 
-    def _tell(self) -> None:
+    def _notify_listeners(self) -> None:
         for listener in tuple(self._listeners):
             listener()
 

@@ -97,8 +97,8 @@ class DatacenterRouter:
         """The routes of the links, by name. A link shadows a WAN datacenter of the same name."""
         self._wan: Sequence[Datacenter] = ()
         """The WAN datacenters. Empty until gossip has responded."""
-        self._told: Sequence[Datacenter] = ()
-        self._tell: Callable[[Sequence[Datacenter]], None] | None = None
+        self._announced: Sequence[Datacenter] = ()
+        self._on_change: Callable[[Sequence[Datacenter]], None] | None = None
 
     @property
     def own(self) -> str:
@@ -149,12 +149,12 @@ class DatacenterRouter:
 
     def _announce(self) -> None:
         """Passes a changed list to the callback of ``follow``. Links do not wait for gossip."""
-        if self._tell is None or not (self._wan or self._links or self._told):
+        if self._on_change is None or not (self._wan or self._links or self._announced):
             return
         found = self._with_links(self._wan or [Datacenter(self.own)], self._links.values())
-        if found != self._told:
-            self._told = found
-            self._tell(found)
+        if found != self._announced:
+            self._announced = found
+            self._on_change(found)
 
     async def _list_wan(self) -> Sequence[Datacenter]:
         """Returns the WAN datacenters, nearest first. While gossip is unavailable, returns its last list, or raises if there is none."""
@@ -170,14 +170,14 @@ class DatacenterRouter:
             return self._wan
         return by_distance(own, f"{self._identity.name}.{own}", members, coordinates)
 
-    async def follow(self, tell: Callable[[Sequence[Datacenter]], None]) -> None:
-        """Calls ``tell`` with the list of datacenters whenever a datacenter or one of its servers appears or disappears. Runs until
+    async def follow(self, on_change: Callable[[Sequence[Datacenter]], None]) -> None:
+        """Calls ``on_change`` with the list of datacenters whenever a datacenter or one of its servers appears or disappears. Runs until
         cancelled.
 
         The list is sorted by name, with this datacenter first. While gossip is unavailable, the last list stays valid.
         """
         back_off = BackOff(self._rng)
-        self._tell, self._told = tell, ()
+        self._on_change, self._announced = on_change, ()
         self._announce()
 
         def take(members: Sequence[Member]) -> None:

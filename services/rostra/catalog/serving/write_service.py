@@ -8,7 +8,7 @@ from __future__ import annotations
 from rostra.catalog.audit.audit_log import CLIENT_LEFT
 from rostra.catalog.authorization.command_permissions import check_command
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.driver.command_writer import CommandWriter, Tell
+from rostra.catalog.driver.command_writer import CommandWriter, OutcomeCallback
 from rostra.catalog.driver.node_operations import with_nodes_by_name
 from rostra.catalog.serving.idle_commands import is_idle
 from rostra.catalog.serving.parts import CatalogParts
@@ -59,9 +59,16 @@ class ClientWrites:
         return _discreet(command, caller) if is_covered else None
 
     async def answer(
-        self, command: Command, caller: Caller, author: Author, request_id: bytes, timeout_s: float | None, tell: Tell, trace: str
+        self,
+        command: Command,
+        caller: Caller,
+        author: Author,
+        request_id: bytes,
+        timeout_s: float | None,
+        on_done: OutcomeCallback,
+        trace: str,
     ) -> None:
-        """Performs a write from a stream that ``admit`` could not decide, once the state is fresh. Calls ``tell`` exactly once, even if
+        """Performs a write from a stream that ``admit`` could not decide, once the state is fresh. Calls ``on_done`` exactly once, even if
         cancelled."""
         outcome, step = CLIENT_LEFT, begin("catalog", "check rights", trace) if trace else Step("")
         STEP.set(step)
@@ -73,7 +80,7 @@ class ClientWrites:
             outcome = CommandOutcome(0, error)
         finally:
             step.end(kind_of(outcome.error))
-            tell(outcome)
+            on_done(outcome)
 
     async def check(self, command: Command, header: common_pb2.RequestHeader) -> None:
         """Raises ``PermissionDenied`` if the caller may not propose the command."""

@@ -83,15 +83,15 @@ class Candidate:
 
     async def run(self) -> AsyncGenerator[Standing, None]:
         """Yields the status whenever it changes. Raises ``Conflict`` if the session no longer exists."""
-        told: Standing | None = None
+        last_sent: Standing | None = None
         async with StreamTasks() as tasks:
             tasks.start(self._keep_session(), "catalog: election, session")
             tasks.start(self._follow_key(), "catalog: election, key")
             while True:
                 self._wake.clear()
                 standing = self._standing()
-                if standing != told:
-                    told = standing
+                if standing != last_sent:
+                    last_sent = standing
                     self._may_act_as_leader |= standing.leads
                     yield standing
                 if self._leaving:

@@ -93,7 +93,7 @@ class OneShotReads:
         """
         topic = normalized(topic)
         if name_bytes(topic):
-            keeper.tell(KeptNotice(mark))
+            keeper.notify(KeptNotice(mark))
         elif exists(self._driver.state.store, topic) or index > self._driver.state.applied_index:  # a server that lags may lack the name
             self._driver.publications.kept.add(keeper, mark, topic, index)
 
@@ -103,12 +103,12 @@ class OneShotReads:
         This needs no token, because any one-shot read reveals the index of a name too.
         """
         if topic.kind not in NAMED or name_bytes(topic):
-            keeper.tell(KeptNotice(mark))
+            keeper.notify(KeptNotice(mark))
         elif (changed_index := self._driver.state.topics.of(normalized(topic))) > index:
-            keeper.tell(KeptNotice(mark, changed_index))
+            keeper.notify(KeptNotice(mark, changed_index))
         else:
             self.remember(keeper, mark, topic, index)
-            keeper.tell(KeptNotice(mark, is_confirmed=True))
+            keeper.notify(KeptNotice(mark, is_confirmed=True))
 
     def _visible_set(self, topic: Topic, caller: Caller) -> str:
         return limited(topic, caller).visible_set if self._access.is_on else ""

@@ -26,7 +26,7 @@ to recognize."""
 class Listener(Struct, eq=False):
     """The report schedule of one Watch stream."""
 
-    tell: Callable[[Contact], None]
+    send: Callable[[Contact], None]
     longest_ms: int = 0
     """The longest interval that the client accepts. 0 means that it is not idle, and needs a report every second."""
     interval_ms: int = 0
@@ -39,7 +39,7 @@ class Listener(Struct, eq=False):
     def report(self, contact: Contact) -> None:
         """Sends a report now. This does not postpone the next scheduled report."""
         self.is_worried = not contact.is_sound
-        self.tell(replace(contact, next_within_ms=self.interval_ms) if self.interval_ms else contact)
+        self.send(replace(contact, next_within_ms=self.interval_ms) if self.interval_ms else contact)
 
 
 class Reports:

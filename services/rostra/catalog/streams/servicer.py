@@ -84,8 +84,8 @@ _KEY_KINDS: Final = frozenset(kind.value for kind in KEYS_AND_SESSIONS)
 class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):
     """Serves CatalogStreamService.
 
-    The catalog role calls ``tell_contact``, ``tell_due``, ``tell_waiting``, ``tell_datacenters`` and ``end_watches``. ``link_hindrance``
-    returns why clients should use another server because this catalog cannot reach consensus, or an empty string.
+    The catalog role calls ``report_to_all``, ``send_due_reports``, ``report_to_waiting``, ``announce_datacenters`` and ``end_watches``.
+    ``link_hindrance`` returns why clients should use another server because this catalog cannot reach consensus, or an empty string.
     """
 
     def __init__(self, parts: CatalogParts, link_hindrance: Callable[[Contact], str] = lambda contact: "") -> None:
@@ -112,22 +112,22 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self.heartbeats = Heartbeats(parts)
         self.reports = Reports()
         self.has_waiting = asyncio.Event()
-        """Set while some stream may have a pending barrier, so that ``tell_waiting`` must be called."""
+        """Set while some stream may have a pending barrier, so that ``report_to_waiting`` must be called."""
         self.pending_streams = PendingStreams()
 
     @property
     def watch_count(self) -> int:
         return len(self._watches)
 
-    def tell_contact(self) -> None:
+    def report_to_all(self) -> None:
         """Sends a heartbeat with this server's freshness on every Watch stream."""
         self.reports.report_all(self._contact())
 
-    def tell_due(self) -> None:
+    def send_due_reports(self) -> None:
         """Sends a heartbeat on the streams whose regular one is due."""
         self.reports.report_due(self._contact(), asyncio.get_running_loop().time())
 
-    def tell_waiting(self) -> None:
+    def report_to_waiting(self) -> None:
         """Sends a heartbeat on the streams with a pending barrier, so that their clients know that this server is alive."""
         self.has_waiting.clear()
         for watch in self._watches:
@@ -136,7 +136,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 watch.listener.report(self._contact())
                 self._wakes.hurry(watch.changed.set)
 
-    def tell_datacenters(self, datacenters: Sequence[Datacenter]) -> None:
+    def announce_datacenters(self, datacenters: Sequence[Datacenter]) -> None:
         """Sends a new list of datacenters on the Watch streams that have requested it."""
         self._datacenter_list = catalog_stream_pb2.DatacenterList(
             known=[
@@ -172,7 +172,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 while (batch := await results.take()) is not None:
                     response = catalog_stream_pb2.WriteResponse()
                     response.results.results.extend(batch)
-                    self._tell_progress(opening, response.results)
+                    self._report_progress(opening, response.results)
                     yield response
         finally:
             results.leave()
@@ -260,7 +260,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def ListTopic(self, request: catalog_stream_pb2.ListTopicRequest, context: Any) -> AsyncIterator[catalog_stream_pb2.ListTopicResponse]:
         return self.lists.ListTopic(request, context)
 
-    def _tell_progress(self, opening: catalog_stream_pb2.WriteRequest, message: catalog_stream_pb2.WriteResults) -> None:
+    def _report_progress(self, opening: catalog_stream_pb2.WriteRequest, message: catalog_stream_pb2.WriteResults) -> None:
         """Lets the client know when its views include these writes.
 
         If its Watch stream has nothing left to send, the progress is attached to the results. Otherwise it is sent on the Watch stream.
@@ -279,7 +279,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 position.stamp,
             )
         elif index:
-            watch.session.tell_progress(index)
+            watch.session.send_progress(index)
             self._wakes.hurry(watch.changed.set)
 
     async def _welcome(self, opening: catalog_stream_pb2.WatchRequest, watch: Watcher) -> catalog_stream_pb2.WatchResponse:
@@ -541,7 +541,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         """Announces on all streams that this server has caught up with the leader for the first time."""
         if not self._was_fresh:
             self._was_fresh = True
-            self.tell_contact()
+            self.report_to_all()
 
     def _elsewhere(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any, None]:
         return self._datacenters.forward_stream(method, opening.hello.datacenter, opening, requests)

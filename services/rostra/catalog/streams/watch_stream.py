@@ -291,7 +291,7 @@ class WatchState:
             asked[0].in_flight -= asked[1]
             self._wake()
 
-    def tell_progress(self, index: int) -> None:
+    def send_progress(self, index: int) -> None:
         """Sends a progress message (an unrequested barrier response) as soon as everything up to ``index`` has been sent.
 
         Those changes must have been published before this call. If several progress messages are due, only the newest is sent.
@@ -299,7 +299,7 @@ class WatchState:
         self._progress = max(self._progress, index)
         self._wake()
 
-    def tell_contact(self, contact: Contact) -> None:
+    def send_contact(self, contact: Contact) -> None:
         """Sends a heartbeat with the server's freshness in the next turn. Only the newest value is sent."""
         self._contact = contact
         self._wake()

@@ -48,7 +48,7 @@ class Watcher:
         wake = partial(_wake, wakes, self.changed)
         self.session = WatchState(wake, prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
         """The subscriptions and the messages that wait to be sent."""
-        self.listener = Listener(self.session.tell_contact)
+        self.listener = Listener(self.session.send_contact)
         """Schedules the heartbeats that report the server's freshness."""
         self.keeper = Keeper(self.session.answer)
         """The one-shot responses that the watcher has cached."""

@@ -20,12 +20,12 @@ MAX_OF_SERVER: Final = 262_144
 
 
 class Keeper:
-    """The responses that the client of one stream has cached. ``tell`` sends a notice to that client."""
+    """The responses that the client of one stream has cached. ``notify`` sends a notice to that client."""
 
-    __slots__ = ("responses", "tell")
+    __slots__ = ("notify", "responses")
 
-    def __init__(self, tell: Callable[[KeptNotice], None]) -> None:
-        self.tell = tell
+    def __init__(self, notify: Callable[[KeptNotice], None]) -> None:
+        self.notify = notify
         self.responses: OrderedDict[int, Topic] = OrderedDict()
         """The topic of each response by its mark, the oldest first."""
 
@@ -62,13 +62,13 @@ class KeptResponses:
         if (responses := self._by_topic.get(topic)) is not None:
             for keeper, mark in [response for response, shown in responses.items() if shown < index]:
                 self._remove(keeper, mark)
-                keeper.tell(KeptNotice(mark, changed_index=index))
+                keeper.notify(KeptNotice(mark, changed_index=index))
 
     def forget_all(self) -> None:
         """Invalidates all responses. Called when the state is replaced, because it is then unknown which topics changed."""
         for keeper in {keeper for keeper, _ in self._by_age}:
             keeper.responses.clear()
-            keeper.tell(KeptNotice(ALL_MARKS))
+            keeper.notify(KeptNotice(ALL_MARKS))
         self._by_topic.clear()
         self._by_age.clear()
 
@@ -79,7 +79,7 @@ class KeptResponses:
 
     def _forget(self, keeper: Keeper, mark: int) -> None:
         self._remove(keeper, mark)
-        keeper.tell(KeptNotice(mark))
+        keeper.notify(KeptNotice(mark))
 
     def _remove(self, keeper: Keeper, mark: int) -> None:
         topic = keeper.responses.pop(mark)

@@ -85,7 +85,7 @@ class _Watched:
         self._listeners[listener] = None
         return lambda: self._listeners.pop(listener, None)
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         for listener in tuple(self._listeners):
             listener()
 
@@ -169,7 +169,7 @@ class Publisher(_Watched):
             dropped = self._ring.pop(0)
             self._ring_size -= len(dropped.entries)
             self._ring_floor = dropped.index
-        self._tell()
+        self._notify()
 
     def reset(self, index: int, entries: Iterable[Entry]) -> None:
         """Replaces the whole topic. Every watcher will pull a snapshot."""
@@ -179,13 +179,13 @@ class Publisher(_Watched):
         """Replaces the whole topic like ``reset``, but takes ownership of the dictionary. This completes the loading."""
         self.index, self._entries, self.is_loading = index, entries, False
         self.drop_past()
-        self._tell()
+        self._notify()
 
     def unload(self) -> None:
         """Drops the entries, and marks the publisher as loading until ``take`` is called."""
         self._entries, self.is_loading = {}, True
         self.drop_past()
-        self._tell()
+        self._notify()
 
     def after(self, index: int) -> Sequence[EncodedDelta] | None:
         """Returns the deltas after ``index`` in order; None if the ring does not reach back that far."""
@@ -306,7 +306,7 @@ class Audience(_Watched):
         """The deltas up to this index may have entries that this audience must not see, or lack a removal that a resumed view needs."""
         self.renamed_index = 0
         """Up to this index, a rename may have changed what the audience sees, without a delta."""
-        self._leave = origin.listen(self._tell)
+        self._leave = origin.listen(self._notify)
 
     def can_continue(self, index: int) -> bool:
         """Whether the deltas after ``index`` are valid for a view that reached this index through another feed or server."""
@@ -322,13 +322,13 @@ class Audience(_Watched):
     def move(self, origin: Publisher) -> None:
         """Switches to another publisher, which must be a copy of the current one."""
         self._leave()
-        self.origin, self._leave = origin, origin.listen(self._tell)
+        self.origin, self._leave = origin, origin.listen(self._notify)
 
     def begin_again(self, origin: Publisher) -> None:
         """Switches to a publisher whose earlier deltas do not apply to this audience."""
         self.move(origin)
         self.since = origin.index
-        self._tell()
+        self._notify()
 
     def close(self) -> None:
         self._leave()

@@ -51,7 +51,7 @@ class Guard:
             signal.signal(number, self._forward)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         os.closerange(0, 2)  # the other end of a pipe must notice when the child closes it
-        _tell(channel, self._program)
+        _report(channel, self._program)
 
     def run(self, grace_s: float) -> int:
         """Supervises the child until the command releases it or requests termination. Returns the exit code of the guard."""
@@ -76,7 +76,7 @@ class Guard:
         with suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] == self._program:
-                    _tell(self._channel, os.waitstatus_to_exitcode(ended[1]))
+                    _report(self._channel, os.waitstatus_to_exitcode(ended[1]))
             return True
         return False
 
@@ -114,7 +114,7 @@ def _start(program: list[str], group: int, mask: set[int | signal.Signals]) -> i
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
             os.execvp(program[0] or "/", program)  # noqa: S606
         except OSError as error:
-            _tell(writer, error.errno or 1)
+            _report(writer, error.errno or 1)
         finally:
             os._exit(1)
     os.close(writer)
@@ -155,7 +155,7 @@ def _prctl(option: int, value: int) -> None:
         ctypes.CDLL(None).prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0)))
 
 
-def _tell(channel: int, number: int) -> None:
+def _report(channel: int, number: int) -> None:
     with suppress(ConnectionError):
         os.write(channel, b"%d\n" % number)
 
@@ -166,7 +166,7 @@ def main(channel_text: str, group: str, grace: str, *program: str) -> int:
     try:
         guard = Guard(channel, int(group), list(program))
     except OSError as error:
-        _tell(channel, -(error.errno or 1))
+        _report(channel, -(error.errno or 1))
         return 0
     return guard.run(float(grace))
 

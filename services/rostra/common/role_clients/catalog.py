@@ -107,10 +107,10 @@ class CatalogClient(ServerClient):
         request = catalog_pb2.UpdateCoordinateRequest(update=coordinate_update_to_proto(update))
         return int((await self._call("UpdateCoordinate", request, Repeat.WITH_ID)).index)
 
-    async def list_node_coordinates(self, timeout_s: float = 0.0, *, told_only: bool = False) -> Mapping[str, Coordinate]:
-        """Returns the coordinates of the datacenter's nodes, by node name. With ``told_only``, returns only those that were set with
+    async def list_node_coordinates(self, timeout_s: float = 0.0, *, stored_only: bool = False) -> Mapping[str, Coordinate]:
+        """Returns the coordinates of the datacenter's nodes, by node name. With ``stored_only``, returns only those that were set with
         ``update_coordinate``."""
-        request = catalog_pb2.ListNodeCoordinatesRequest(told_only=told_only)
+        request = catalog_pb2.ListNodeCoordinatesRequest(told_only=stored_only)
         found: dict[str, Coordinate] = {}
         async for page in self._pages("ListNodeCoordinates", request, Repeat.AT_EACH_SERVER, timeout_s=timeout_s):
             found |= {each.name: coordinate_from_proto(each.coordinate) async for each in in_slices(page.coordinates)}

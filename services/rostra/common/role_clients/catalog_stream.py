@@ -181,7 +181,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.marks_merged_deltas = False
         self.finds_addresses = False
         """Whether the server has a topic for each address."""
-        self.tells_changes = False
+        self.notifies_changes = False
         """Whether the server confirms cached responses (``Keep``), and sends a notice when they change."""
         self.relation = Relation.SAME
         self.position = LogPosition()
@@ -198,7 +198,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.fresh_responses = message.fresh_answers
         self.finds_addresses = message.finds_addresses
         self.marks_merged_deltas = message.marks_merged_deltas
-        self.tells_changes = message.tells_changes
+        self.notifies_changes = message.tells_changes
         self.watches_tokens = message.watches_tokens
         self._take_datacenters(message)
 

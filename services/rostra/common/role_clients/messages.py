@@ -173,10 +173,10 @@ WatchEvent: TypeAlias = KeptNotice | SnapshotPart | Delta | Resumed | Ended | Ba
 
 
 class WriteResult(Struct, frozen=True):
-    """The result of one write: applied at ``index``, unless there is an error. With ``watch_told``, the server will send a progress message
-    on the process's Watch stream when everything up to ``index`` has been sent there."""
+    """The result of one write: applied at ``index``, unless there is an error. With ``notifies_watch``, the server will send a progress
+    message on the process's Watch stream when everything up to ``index`` has been sent there."""
 
     sequence: int
     index: int
     error: RostraError | None = None
-    watch_told: bool = False
+    notifies_watch: bool = False

@@ -76,8 +76,8 @@ def client_addresses() -> tuple[str, str]:
     if CLIENT.get() or call is None:
         return CLIENT.get(), ""
     peer = peer_address(call)
-    told = next((str(value) for key, value in call.invocation_metadata() or () if key == CLIENT_KEY), "")
-    return (told, peer) if told else (peer, "")
+    forwarded = next((str(value) for key, value in call.invocation_metadata() or () if key == CLIENT_KEY), "")
+    return (forwarded, peer) if forwarded else (peer, "")
 
 
 def peer_address(context: Any) -> str:

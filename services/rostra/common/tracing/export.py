@@ -74,12 +74,12 @@ class _Problems(logging.Handler):
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(logging.WARNING)
         self._loop = loop
-        self._told_at = -math.inf
+        self._logged_at = -math.inf
 
     def emit(self, record: logging.LogRecord) -> None:
-        if abs(record.created - self._told_at) < QUIET_S:
+        if abs(record.created - self._logged_at) < QUIET_S:
             return
-        self._told_at = record.created
+        self._logged_at = record.created
         # The parser of OTEL_EXPORTER_OTLP_HEADERS quotes a header that it cannot read, which may be a secret.
         reason = str(record.msg).removesuffix(": %s") if record.name.startswith("opentelemetry.util") else record.getMessage()
         with suppress(RuntimeError):  # the loop is closed

@@ -1433,9 +1433,9 @@ class Core:
         for peer in [peer for peer, progress in self._progress.items() if progress.leaving_at is not None]:
             progress = self._progress[peer]
             assert progress.leaving_at is not None
-            told = progress.sent_commit >= progress.leaving_at
+            is_informed = progress.sent_commit >= progress.leaving_at
             silent = now - progress.contact_at > self.timing.heartbeat_timeout_s
-            if self.commit_index >= progress.leaving_at and (told or silent):
+            if self.commit_index >= progress.leaving_at and (is_informed or silent):
                 del self._progress[peer]
 
     def _ask_target_to_stand(self, now: float) -> None:

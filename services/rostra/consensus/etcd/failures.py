@@ -90,10 +90,10 @@ class Failure(Exception):
             return cls(text, Finding.REFUSED)
         if not text.startswith(_RESPONSE):
             return cls(text, Finding.NOT_DONE if text.startswith(_NEVER_SENT) else Finding.OPEN)
-        return cls.told(text)
+        return cls.from_etcd_text(text)
 
     @classmethod
-    def told(cls, text: str) -> Failure:
+    def from_etcd_text(cls, text: str) -> Failure:
         """Classifies an error text from etcd."""
         reason = text.rpartition(_RESPONSE)[2]
         if reason in _LOGIN:

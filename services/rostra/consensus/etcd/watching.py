@@ -76,7 +76,7 @@ class Watch:
         if response.compact_revision:
             raise Compacted("etcd has forgotten changes that were not read yet", response.compact_revision)
         if response.canceled:
-            raise _error(Failure.told(response.cancel_reason))
+            raise _error(Failure.from_etcd_text(response.cancel_reason))
         return response
 
 

@@ -53,7 +53,7 @@ class Succession:
         self._ask = ask
         self._hand_over = hand_over
         self._elects = elects
-        self._told: set[str] = set()
+        self._logged: set[str] = set()
         self._committed: deque[int] = deque([0], maxlen=round(STALL_S / LOOK_S))
         """The commit index at each poll of the last ``STALL_S``, the oldest first."""
 
@@ -68,7 +68,7 @@ class Succession:
                     self._committed.append(self._engine.view.commit_index)
                     self._report_trouble()
                     if (part := self._reason()) is None:
-                        self._told.clear()
+                        self._logged.clear()
                     elif attempt is None or attempt.done():
                         attempt = tasks.create_task(self._try(part), name="consensus: hand over")
         finally:
@@ -91,13 +91,13 @@ class Succession:
         if self._reason() is None:
             return
         if successor is None:
-            self._tell("the leader makes no progress, and no other server can take over", part.text)
+            self._log_once("the leader makes no progress, and no other server can take over", part.text)
             return
-        self._tell("the leader makes no progress: handing over leadership", part.text)
+        self._log_once("the leader makes no progress: handing over leadership", part.text)
         try:
             await self._hand_over(successor)
         except RostraError as error:
-            self._tell("leadership was not handed over: trying again", str(error))
+            self._log_once("leadership was not handed over: trying again", str(error))
 
     async def _successor(self, part: Part) -> PeerId | None:
         view = self._engine.view
@@ -125,10 +125,10 @@ class Succession:
             return None
         return status
 
-    def _tell(self, message: str, reason: str) -> None:
+    def _log_once(self, message: str, reason: str) -> None:
         """Logs a message once for each stall."""
-        if message not in self._told:
-            self._told.add(message)
+        if message not in self._logged:
+            self._logged.add(message)
             log.warning(message, extra={"reason": reason})
 
 

@@ -159,11 +159,11 @@ class SerfMembers:
         kind = MemberChangeKind.RETURNED if returned else MemberChangeKind.JOINED
         self._put(node, MemberStatus.ALIVE, known.member.status_ltime, now, kind)
 
-    def on_updated(self, node: Node, *, tell: bool) -> None:
-        """Handles new data of an alive member. It is reported as a change if ``tell`` is set, or if the address is new."""
+    def on_updated(self, node: Node, *, notify: bool) -> None:
+        """Handles new data of an alive member. It is reported as a change if ``notify`` is set, or if the address is new."""
         if (known := self._records.get(node.name)) is not None:
-            tell = tell or node.address != known.address
-            self._put(node, known.member.status, known.member.status_ltime, known.since, MemberChangeKind.UPDATED if tell else None)
+            notify = notify or node.address != known.address
+            self._put(node, known.member.status, known.member.status_ltime, known.since, MemberChangeKind.UPDATED if notify else None)
 
     def on_gone(self, node: Node, now: float) -> None:
         """Handles a member that is dead or has left. If a failed member is now reported as left, its status changes to left."""

@@ -138,7 +138,7 @@ class SerfLayer:
             case NodeJoined(node=node):
                 self.members.on_joined(node, now)
             case NodeUpdated(node=node, meta_changed=meta_changed):
-                self.members.on_updated(node, tell=meta_changed)
+                self.members.on_updated(node, notify=meta_changed)
             case NodeGone(node=node):
                 self.members.on_gone(node, now)
             case NodeSuspected() | Refuted():

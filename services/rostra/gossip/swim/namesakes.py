@@ -50,7 +50,7 @@ class _Watch(Struct):
     answered_in: int = 0
     holder_answers: int = 0
     holder_answered_in: int = 0
-    told: Namesake | None = None
+    reported: Namesake | None = None
 
     @property
     def lives(self) -> bool:
@@ -150,7 +150,7 @@ class Namesakes:
         for rival in [each for each in self._watches if each not in rivals]:
             watch = self._watches.pop(rival)
             del self._by_sequence[watch.sequence]
-            self._tell(watch, None)
+            self._report_change(watch, None)
         return [send for rival in rivals for send in self._round(rival)]
 
     def _was_renamed(self, name: str) -> bool:
@@ -168,7 +168,7 @@ class Namesakes:
         """Whether this member is a client that has watched another member's conflict for long enough. Only servers keep watching, because
         otherwise all members would eventually ping the rival."""
         local = self._membership.local
-        is_long = watch.told is not None and watch.rounds > 4 * _SILENT_ROUNDS and watch.told.holder.name != local.name
+        is_long = watch.reported is not None and watch.rounds > 4 * _SILENT_ROUNDS and watch.reported.holder.name != local.name
         return is_long and local.address not in self._servers()
 
     def _round(self, rival: NamedAddress) -> list[Send]:
@@ -186,13 +186,13 @@ class Namesakes:
         sends = [self._ping(rival, watch.sequence)]
         if holder is not None and not is_own:
             sends.append(self._ping(holder, watch.sequence + 1))
-            if found is not None and watch.told is None:  # for a claimant of an older version
+            if found is not None and watch.reported is None:  # for a claimant of an older version
                 sends += self._spread(self._membership.claims[rival], holder.address)
             if found is not None and watch.rounds % _SILENT_ROUNDS == 0:  # both may be one process, see ``on_ping``
                 sends.append(Send(rival.address, (alive_message(self._membership.nodes[rival.name]),)))
         if rival.name == local.name and watch.rounds % _SILENT_ROUNDS == 0 and not self._membership.is_leaving:
             sends += self._spread(alive_message(local), rival.address)
-        self._tell(watch, found)
+        self._report_change(watch, found)
         watch.rounds += 1
         return sends
 
@@ -205,13 +205,13 @@ class Namesakes:
         node = self._membership.nodes.get(name)
         return None if node is None or node.state.is_gone else NamedAddress(name, node.address)
 
-    def _tell(self, watch: _Watch, found: Namesake | None) -> None:
-        if found != watch.told:
-            if watch.told is not None:
-                self._events.append(Namesake(watch.told.holder, watch.told.rival, lasts=False))
+    def _report_change(self, watch: _Watch, found: Namesake | None) -> None:
+        if found != watch.reported:
+            if watch.reported is not None:
+                self._events.append(Namesake(watch.reported.holder, watch.reported.rival, lasts=False))
             if found is not None:
                 self._events.append(found)
-            watch.told = found
+            watch.reported = found
 
     def _ping(self, target: NamedAddress, sequence: int) -> Send:
         local = self._membership.local

@@ -3,8 +3,8 @@
 The server sends a change of a token before it responds to a later read barrier, so a fresh read never uses outdated permissions. Tokens are
 tracked separately from the watched topics. Tokens with the same policies and roles share one copy of them, their *grants*.
 
-The stream's driver calls ``open`` and ``close``, sends what ``take`` returns, and passes the responses to ``told``. While ``renewing`` is
-not empty, token requests must be sent before any barrier.
+The stream's driver calls ``open`` and ``close``, sends what ``take`` returns, and passes the responses to ``on_states``. While ``renewing``
+is not empty, token requests must be sent before any barrier.
 
 The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0).
 """
@@ -224,7 +224,7 @@ class TokenWatch:
         numbers = () if self._to_remove else tuple(itertools.islice(self._to_add, MAX_BATCH))
         return WatchTokens({number: bounded_secret(self._to_add.pop(number)) for number in numbers}, remove)
 
-    def told(self, event: TokenStates) -> None:
+    def on_states(self, event: TokenStates) -> None:
         """Applies the token states that the server has sent, and wakes the lookups that wait for them."""
         for state in event.states:
             token = self._numbered.get(state.number)

@@ -15,7 +15,7 @@ from msgspec import Struct
 from rostra.common.model.consistency import Consistency
 from rostra.errors import RostraError
 from rostra.views.barriers import Barrier
-from rostra.views.reader import Reading, Tell
+from rostra.views.reader import ReadCallback, Reading
 from rostra.views.streams.watch_driver import WatchDriver
 from rostra.views.subscriptions.subscription import TopicSubscription
 
@@ -32,7 +32,7 @@ class OneShotRead(Struct, eq=False):
     barrier: Barrier | None
     """The leader's proof of freshness, obtained before the request. None if the read is stale, or if the request itself carries its
     consistency."""
-    tell: Tell
+    on_done: ReadCallback
     since: int
     """The sequence number of the hub's events before the request. Only a response to a later request counts."""
     began: float
@@ -114,4 +114,4 @@ class OneShotReads:
     def _end(self, read: OneShotRead, outcome: Reading | RostraError | None) -> None:
         read.asked.pins -= 1
         self._driver.subscriptions.give_up(read.asked)
-        read.tell(outcome)
+        read.on_done(outcome)

@@ -365,7 +365,7 @@ class WatchDriver:
         self.subscriptions.fresh_responses = stream.fresh_responses
         self.subscriptions.finds_addresses = stream.finds_addresses
         self.subscriptions.marks_merged_deltas = stream.marks_merged_deltas
-        self.subscriptions.open(stream.cluster_id, stream.relation, tells_changes=stream.tells_changes)
+        self.subscriptions.open(stream.cluster_id, stream.relation, has_change_notices=stream.notifies_changes)
         self.subscriptions.supports_one_shot_reads = stream.batches
         self.tokens.open(as_topics=not stream.watches_tokens)
         if not stream.batches:
@@ -452,8 +452,8 @@ class WatchDriver:
         """Returns the message that requests a new report interval, if the hub has become idle or active. Otherwise returns None."""
         crosses_network = stream.is_forwarded or not stream.is_in_process
         wanted_ms = round(self._limits.idle_report_s * 1000) if self.activity.is_idle and crosses_network else 0
-        told_ms, self._pace_ms = self._pace_ms, wanted_ms
-        return Pace(wanted_ms) if wanted_ms != told_ms else None
+        previous_ms, self._pace_ms = self._pace_ms, wanted_ms
+        return Pace(wanted_ms) if wanted_ms != previous_ms else None
 
     def _reported(self, stream: WatchStream, upstream: Upstream, contact: Contact) -> None:
         self.check_cluster(upstream, stream.cluster_id)
@@ -508,7 +508,7 @@ class WatchDriver:
                     metrics.TOPICS_CAME_LIVE.labels("resumed").inc()
                 self._came_live(self.subscriptions.resumed(event))
             case TokenStates():
-                self.tokens.told(event)
+                self.tokens.on_states(event)
             case Ended():
                 self._ended(event)
             case KeptNotice():

@@ -31,7 +31,7 @@ class Confirmations:
     """
 
     def __init__(self) -> None:
-        self.is_told = False
+        self.has_change_notices = False
         """Whether the last server sends change notices."""
         self.heard_at = 0.0
         """When a server that does not lag behind this process last sent something."""
@@ -42,13 +42,13 @@ class Confirmations:
         self._due: OrderedDict[int, None] = OrderedDict()
         self._in_flight: set[int] = set()
 
-    def begin_round(self, kept: Iterable[TopicSubscription], *, is_told: bool) -> None:
+    def begin_round(self, kept: Iterable[TopicSubscription], *, has_change_notices: bool) -> None:
         """Invalidates all confirmations, and requests new ones. The last responses in ``kept`` are confirmed first."""
         self._due.clear()
-        was_told, last_round = self.is_told, self._round
-        self.is_told, self._is_open, self._round = is_told, True, last_round + 1
+        had_change_notices, last_round = self.has_change_notices, self._round
+        self.has_change_notices, self._is_open, self._round = has_change_notices, True, last_round + 1
         for each in kept:
-            if was_told and each.confirmed_in == last_round and each.kept_at is not None:
+            if had_change_notices and each.confirmed_in == last_round and each.kept_at is not None:
                 each.kept_at = max(each.kept_at, self.heard_at)
             self.request(each)
 
@@ -60,10 +60,10 @@ class Confirmations:
 
     def mark_of(self, subscription: TopicSubscription) -> int:
         """Returns the mark of a response, and assigns one if necessary. Returns 0 if the server sends no change notices."""
-        if self.is_told and not subscription.mark:
+        if self.has_change_notices and not subscription.mark:
             subscription.mark = next(self._marks)
             self._by_mark[subscription.mark] = subscription
-        return subscription.mark if self.is_told else 0
+        return subscription.mark if self.has_change_notices else 0
 
     def confirm(self, subscription: TopicSubscription) -> None:
         """Records that the view is up to date, and that the server will report its next change."""
@@ -77,7 +77,7 @@ class Confirmations:
 
     def request(self, subscription: TopicSubscription) -> None:
         """Queues a confirmation request for a cached response. An empty response is never served, and needs no confirmation."""
-        if self._is_open and self.is_told and subscription.kept_at is not None and len(subscription.view):
+        if self._is_open and self.has_change_notices and subscription.kept_at is not None and len(subscription.view):
             self._due[self.mark_of(subscription)] = None
 
     @property
@@ -95,7 +95,7 @@ class Confirmations:
                 requests.append(Keep(kept.mark, kept.topic, kept.view.index))
         return requests
 
-    def told(self, notice: KeptNotice) -> TopicSubscription | None:
+    def on_notice(self, notice: KeptNotice) -> TopicSubscription | None:
         """Applies a notice from the server. Returns the cached response if the server has refused to confirm it because its topic has a
         higher index, otherwise None."""
         was_requested = notice.mark in self._in_flight
@@ -112,6 +112,6 @@ class Confirmations:
         """Returns the last time at which a cached response was known to be correct, or None if it must not be served."""
         if kept.kept_at is None or kept.view.index < kept.changed_index:
             return None
-        if self.is_told:
+        if self.has_change_notices:
             return max(kept.kept_at, self.heard_at) if kept.confirmed_in == self._round else None
         return kept.kept_at if kept.kept_at >= self.heard_at - RECENT_S else None

@@ -226,7 +226,7 @@ class Subscriptions:
     def live_count(self) -> int:
         return sum(subscription.live_at is not None for subscription in self._topics.values())
 
-    def open(self, cluster_id: str, relation: Relation = Relation.SAME, *, tells_changes: bool = False) -> None:
+    def open(self, cluster_id: str, relation: Relation = Relation.SAME, *, has_change_notices: bool = False) -> None:
         """Starts a stream, and subscribes to every topic, the lists first. A topic is resumed if its view comes from the server's log.
 
         ``relation`` says how the server's log relates to the last log position that this process has seen. Raises ``Resync`` if the server
@@ -243,7 +243,7 @@ class Subscriptions:
         if not self.finds_addresses:
             self._forget_addresses()
         self.history.opened()
-        self.confirmations.begin_round((*self._kept, *self._topics.values()), is_told=tells_changes)
+        self.confirmations.begin_round((*self._kept, *self._topics.values()), has_change_notices=has_change_notices)
         self._opened_at, self.cluster_id = next(self._positions), cluster_id
         lists = [each for each in map(self._topics.get, (NODES, SERVICES)) if each is not None]
         for subscription in (*lists, *self._topics.values()):
@@ -455,9 +455,9 @@ class Subscriptions:
     def notice(self, notice: KeptNotice) -> None:
         """Handles a notice in which the server confirms or invalidates cached responses."""
         if notice.mark == ALL_MARKS:
-            self.confirmations.begin_round((*self._kept, *self._topics.values()), is_told=True)
+            self.confirmations.begin_round((*self._kept, *self._topics.values()), has_change_notices=True)
             return
-        refused = self.confirmations.told(notice)
+        refused = self.confirmations.on_notice(notice)
         if refused is not None and refused.topic.kind is TopicKind.ADDRESS and refused.topic not in self._topics:
             # The index of an address rises with every registration, so only a new response shows whether the address has changed.
             self._request(self._add(refused.topic, refused.last_used), once=True)

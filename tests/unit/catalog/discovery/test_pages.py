@@ -124,7 +124,7 @@ async def test_an_entry_that_stays_is_in_one_page_whatever_else_changes(world):
 async def test_the_clients_of_the_gateway_read_all_pages(world):
     with acting_for(MANAGEMENT):
         assert (await world.client.list_inventory()).value.services == (await ask(world, "ListInventory")).services
-        assert set(await world.client.list_node_coordinates(told_only=True)) == set(NAMES)
+        assert set(await world.client.list_node_coordinates(stored_only=True)) == set(NAMES)
         assert len((await world.queries.list()).value) == len(NAMES) + 1
 
 

@@ -194,8 +194,8 @@ def test_a_snapshot_keeps_the_subjects() -> None:
     book = Book()
     outcome = book.do(op("set", b"a"), R).outcome
     results = load(save(book.state)).results
-    assert results.as_told(R, subject_of(op("set", b"a")), outcome) == outcome
-    assert isinstance(results.as_told(R, subject_of(op("set", b"b")), outcome).error, BadRequest)
+    assert results.outcome_for_subject(R, subject_of(op("set", b"a")), outcome) == outcome
+    assert isinstance(results.outcome_for_subject(R, subject_of(op("set", b"b")), outcome).error, BadRequest)
 
 
 def test_a_subject_is_forgotten_with_its_outcome() -> None:

@@ -57,7 +57,7 @@ async def test_the_list_comes_at_the_start_and_only_when_it_changes(wan: tuple[W
     pool.change(member("a.far", server=True, dc="far"))
     assert await next_list(call) == [OWN, FAR]
     pool.change(member("a.far", server=True, dc="far", other="tag"))
-    world.role.stream_servicer.tell_contact()
+    world.role.stream_servicer.report_to_all()
     assert not (await call.read()).HasField("datacenters")
     pool.change(member("a.far", MemberStatus.FAILED, server=True, dc="far"))
     assert await next_list(call) == [OWN, ("far", [])]
@@ -83,5 +83,5 @@ async def test_a_hub_passes_the_list_on() -> None:
     async with catalogs() as both, agent_at(both, "client") as agent:
         names: set[str] = set()
         agent.hub.follow_datacenters(lambda known: names.update(each.name for each in known or ()))
-        agent.server.role.stream_servicer.tell_contact()
+        agent.server.role.stream_servicer.report_to_all()
         await until(lambda: names == {"east", "west"})

@@ -247,7 +247,7 @@ async def test_the_tokens_of_others_fail_no_read(bench: Bench, monkeypatch: pyte
     own = await token(bench.world, READS_ALL)
     await bench.hub.callers.permissions(own)
     twins = [await twin_of(bench, own, number, 2**62) for number in range(3)]
-    monkeypatch.setattr(TokenWatch, "told", lambda *_: None)  # the news about them are still on their way
+    monkeypatch.setattr(TokenWatch, "on_states", lambda *_: None)  # the news about them are still on their way
     for twin in twins:
         await spoil(bench, twin, how, monkeypatch)
     for topic in (Topic(TopicKind.SERVICE, "web"), NODES, keys_topic(b"app/")):

@@ -83,7 +83,7 @@ async def test_a_pace_and_its_answer_travel_on_the_stream(world: World, monkeypa
     async with world.streams.watch() as watch:
         for longest_ms in (5000, 0):
             await watch.send(Pace(longest_ms))
-            await until(lambda: servicer.tell_due() or servicer.reports.idle == 9 + bool(longest_ms))  # type: ignore[func-returns-value] # noqa: B023
+            await until(lambda: servicer.send_due_reports() or servicer.reports.idle == 9 + bool(longest_ms))  # type: ignore[func-returns-value] # noqa: B023
             while not isinstance(contact := await watch.receive(), Contact) or contact.next_within_ms != longest_ms:
                 pass
 
@@ -91,7 +91,7 @@ async def test_a_pace_and_its_answer_travel_on_the_stream(world: World, monkeypa
 async def test_an_agent_of_version_0_2_gets_every_report_beside_idle_ones(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its opening has only a Hello, and it never sends a pace."""
     monkeypatch.setattr(module, "IDLE_RATE", 1)
-    monkeypatch.setattr(world.role.stream_servicer, "tell_due", lambda: None)  # the role's own report would replace an unsent one
+    monkeypatch.setattr(world.role.stream_servicer, "send_due_reports", lambda: None)  # the role's own report would replace an unsent one
     reports = world.role.stream_servicer.reports
     (_, rare), *_ = (listening(reports, 10_000) for _ in range(9))
     hello = make_hello(IDENTITY, "gateway")

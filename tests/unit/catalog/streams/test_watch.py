@@ -62,17 +62,17 @@ async def test_a_watcher_that_writes_is_told_behind_the_deltas_how_far_it_has_co
         write = prepare_write(registration("a"), b"1" * 16)
         await writes.send([NumberedWrite(1, write, 5.0)])
         (result,) = await writes.receive()
-        assert (result.index, result.watch_told) == (1, not near)
+        assert (result.index, result.notifies_watch) == (1, not near)
         delta = await next_event(watch)
         assert isinstance(delta, Delta)
         if not near:
             assert await next_event(watch) == BarrierResponse(0, 1)
         await others.send([NumberedWrite(1, prepare_write(registration("b"), b"2" * 16), 5.0)])
         (result,) = await others.receive()
-        assert (result.index, result.watch_told) == (2, False), "of a stream that is not there"
+        assert (result.index, result.notifies_watch) == (2, False), "of a stream that is not there"
         await writes.send([NumberedWrite(2, write, 5.0)])
         (result,) = await writes.receive()
-        assert (result.index, result.watch_told) == (1, not near), "of a write that was done before"
+        assert (result.index, result.notifies_watch) == (1, not near), "of a write that was done before"
 
 
 async def test_a_large_topic_comes_in_parts_in_order_of_key(near: World) -> None:

@@ -247,8 +247,8 @@ def test_progress_is_said_once_behind_all_deltas_up_to_it_and_not_while_a_live_t
     watcher.drain()
     watcher.log.clear()
     topic.publish(2, [entry("x", 2)])
-    watcher.session.tell_progress(2)
-    watcher.session.tell_progress(1)
+    watcher.session.send_progress(2)
+    watcher.session.send_progress(1)
     assert not watcher.session.is_quiet, "who asks beside the stream is not told more than the stream has said"
     watcher.drain()
     assert watcher.session.is_quiet
@@ -256,7 +256,7 @@ def test_progress_is_said_once_behind_all_deltas_up_to_it_and_not_while_a_live_t
     watcher.log.clear()
     for index in (3, 4, 5):
         topic.publish(index, [entry("x", index), entry("y", index)])
-    watcher.session.tell_progress(5)
+    watcher.session.send_progress(5)
     watcher.drain()
     assert watcher.log == ["part", "part", "part", "reached"]
     assert watcher.view["x"] == "5"
@@ -288,7 +288,7 @@ def test_a_watcher_ahead_of_this_catalog_is_sent_only_what_is_newer() -> None:
 def test_only_the_newest_contact_is_sent() -> None:
     watcher = Watcher()
     for _ in range(3):
-        watcher.session.tell_contact(Contact())
+        watcher.session.send_contact(Contact())
     assert watcher.session.turn() == [SendContact(Contact())]
 
 

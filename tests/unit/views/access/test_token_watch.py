@@ -73,7 +73,7 @@ class Server:
     async def say(self, secret: str, rules: str | None, index: int = 10, accessor_id: str = "accessor") -> None:
         self.listen()
         (number,) = (number for number, each in self.watched.items() if each == secret)
-        self.watch.told(TokenStates(index, [TokenState(number) if rules is None else TokenState(number, grants(rules), accessor_id)]))
+        self.watch.on_states(TokenStates(index, [TokenState(number) if rules is None else TokenState(number, grants(rules), accessor_id)]))
         await settle()
 
     async def pass_barriers(self) -> None:

@@ -25,7 +25,7 @@ MAX_SCOPES: Final = 8
 """Maximum number of cached scopes. A scope is the set of nodes that a token may read."""
 
 
-class _Told:
+class _CatalogCoordinates:
     """The catalog's last response for one scope."""
 
     def __init__(self) -> None:
@@ -44,7 +44,7 @@ class NodeCoordinates:
         self._gossip = gossip
         self._catalog = catalog
         self._callers = callers
-        self._told: dict[str, _Told] = {}
+        self._cache: dict[str, _CatalogCoordinates] = {}
         """The catalog's coordinates, by scope."""
 
     async def scope(self) -> str:
@@ -56,29 +56,29 @@ class NodeCoordinates:
     async def __call__(self) -> Mapping[str, Coordinate]:
         """Returns the coordinates. Raises if gossip does not respond. If the catalog does not, its last coordinates are used."""
         scope = await self.scope()
-        if scope not in self._told and len(self._told) >= MAX_SCOPES:
-            self._told.clear()
-        told = self._told.setdefault(scope, _Told())
-        if told.is_new or not told.asking.locked():
-            async with told.asking:
-                await self._refresh(told)
-        return {**told.coordinates, **await self._gossip.list_coordinates(LAN)}
+        if scope not in self._cache and len(self._cache) >= MAX_SCOPES:
+            self._cache.clear()
+        cached = self._cache.setdefault(scope, _CatalogCoordinates())
+        if cached.is_new or not cached.asking.locked():
+            async with cached.asking:
+                await self._refresh(cached)
+        return {**cached.coordinates, **await self._gossip.list_coordinates(LAN)}
 
-    async def _refresh(self, told: _Told) -> None:
+    async def _refresh(self, cached: _CatalogCoordinates) -> None:
         clock = asyncio.get_running_loop().time
-        if clock() < told.good_until:
+        if clock() < cached.good_until:
             return
         try:
-            told.coordinates = await self._catalog.list_node_coordinates(QUICK_S, told_only=True)
-            told.good_until = clock() + KEPT_S
+            cached.coordinates = await self._catalog.list_node_coordinates(QUICK_S, stored_only=True)
+            cached.good_until = clock() + KEPT_S
         except RostraError:
-            told.good_until = clock() + RETRY_S
-        told.is_new = False
+            cached.good_until = clock() + RETRY_S
+        cached.is_new = False
 
     async def update(self, update: CoordinateUpdate, datacenter: str) -> None:
         """Writes a coordinate to the catalog. The next read here includes it."""
         await self._catalog.of(datacenter).update_coordinate(update)
-        self._told.clear()
+        self._cache.clear()
 
 
 class Changes:
