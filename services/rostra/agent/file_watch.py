@@ -12,7 +12,7 @@ from typing import Final
 from rostra.common.part import Part
 from rostra.config.settings import Settings
 
-LOOK_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 
 Stamps = Mapping[Path, tuple[int, ...]]
 """The inode, size, mtime and ctime of each file."""
@@ -49,24 +49,26 @@ class FileWatch(Part):
 
     name = "file watch"
 
-    def __init__(self, look: Callable[[], Awaitable[Stamps]], reload: Callable[[], Awaitable[None]], loaded: Stamps | None = None) -> None:
+    def __init__(
+        self, read_stamps: Callable[[], Awaitable[Stamps]], reload: Callable[[], Awaitable[None]], loaded: Stamps | None = None
+    ) -> None:
         """``reload`` must report its own errors. ``loaded`` holds the stamps from when the files were read; by default, ``start`` takes
         them."""
-        self._look = look
+        self._read_stamps = read_stamps
         self._reload = reload
         self._loaded = loaded
 
     async def start(self) -> None:
         if self._loaded is None:
-            self._loaded = await self._look()
+            self._loaded = await self._read_stamps()
 
     async def run(self) -> None:
         last = self._loaded
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             before = last
             try:
-                last = await self._look()
+                last = await self._read_stamps()
             except OSError:  # a directory is inaccessible, which the reload reports
                 last = {}
             if last == before != self._loaded:

@@ -29,7 +29,7 @@ from rostra.gossip.storage import PoolStorage
 if TYPE_CHECKING:
     from rostra.views.hub import Hub
 
-LOOK_S: Final = 0.1
+POLL_INTERVAL_S: Final = 0.1
 NEED_LEADER: Final = ("stale_views", "unsynced", "unreachable")
 """The kinds of trouble that every server without a cluster would have."""
 
@@ -113,7 +113,7 @@ async def _wait_for_leader(hub: Hub, limit: Coroutine[None, None, None]) -> None
     async with asyncio.TaskGroup() as tasks:
         limiting = tasks.create_task(limit, name="first start")
         while not (hub.contact.known_leader or limiting.done()):  # noqa: ASYNC110
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
         limiting.cancel()
 
 
@@ -122,4 +122,4 @@ async def _wait_for_token(hub: Hub, secret: str) -> None:
         with suppress(RostraError):
             await hub.callers.permissions(secret)
             return
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_INTERVAL_S)

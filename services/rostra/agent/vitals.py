@@ -56,14 +56,14 @@ class Vitals(Part):
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._look_at_files(clock), name="vitals: files")
+            tasks.create_task(self._check_ports_and_disks(clock), name="vitals: files")
             tasks.create_task(watch_ports(), name="vitals: full ports")
             while True:
                 for kind, measure in self._measures.items():
                     self._judge(kind, measure(), clock())
                 await next_round()
 
-    async def _look_at_files(self, clock: Callable[[], float]) -> None:
+    async def _check_ports_and_disks(self, clock: Callable[[], float]) -> None:
         """Periodically checks the ports, including unix socket files, and the free disk space. If the disk hangs, only this task waits."""
         self._judge("port_closed", None, clock())
         ports = await on_disk(OwnPorts)

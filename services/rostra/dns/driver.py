@@ -25,7 +25,7 @@ _HANDSHAKE_TIMEOUT_S: Final = 5.0
 _ANY_PORT_TRIES: Final = 16
 HAND_OVER_S: Final = 3.0
 """How long this process keeps serving its open queries and connections after another process has taken over the ports."""
-_LOOK_S: Final = 0.1
+_POLL_INTERVAL_S: Final = 0.1
 
 
 class Driver:
@@ -85,7 +85,7 @@ class Driver:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(HAND_OVER_S):
                 while self._responder.pending or self._connections.open:
-                    await asyncio.sleep(_LOOK_S)
+                    await asyncio.sleep(_POLL_INTERVAL_S)
                     for connection in tuple(self._connections.open):
                         connection.close_if_quiet()
 

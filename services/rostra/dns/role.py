@@ -30,7 +30,7 @@ from rostra.views.streams.activity import IS_BACKGROUND
 _RETRY_S: Final = 0.5
 _LONGEST_RETRY_S: Final = 15.0
 """While the servers refuse the token, the retry delay grows by 10% each time, up to this. Queries still try the token immediately."""
-_LOOK_S: Final = 5.0
+_TOKEN_CHECK_INTERVAL_S: Final = 5.0
 """How often the role checks that the permissions of its token are still known. The check is local, and sends no request."""
 _UNUSED_S: Final = 300.0
 """A cached response is dropped after it has been unused for between once and twice this time."""
@@ -145,7 +145,7 @@ class DnsRole:
         a load balancer sends no queries to a role that is not ready."""
         await self._catch_up()
         while True:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_TOKEN_CHECK_INTERVAL_S)
             if not self._knows_token():
                 await self._catch_up()
 

@@ -12,7 +12,7 @@ from typing import Final
 from rostra.common.telemetry import troubles
 from rostra.gossip.wire.address import Address
 
-LOOK_S: Final = 3.0
+CHECK_INTERVAL_S: Final = 3.0
 """Minimum time between two checks of the machine's addresses."""
 
 
@@ -24,17 +24,17 @@ class NetworkFaults:
         self._pool = pool.upper()
         self._address = address
         self._had_address = has_address(address.host)
-        self._looked_at = -math.inf
+        self._checked_at = -math.inf
 
-    def look(self, now: float, *, is_udp_blocked: bool) -> None:
+    def check(self, now: float, *, is_udp_blocked: bool) -> None:
         """Reports or clears the faults. Call it at each tick of the pool."""
         if is_udp_blocked:
             troubles.report("udp_blocked", f"The {self._pool} pool of this node is at {self._address}.", source=self)
         else:
             troubles.clear("udp_blocked", source=self)
-        if now - self._looked_at < LOOK_S:
+        if now - self._checked_at < CHECK_INTERVAL_S:
             return
-        self._looked_at = now
+        self._checked_at = now
         has_it = has_address(self._address.host)
         if has_it:
             self._had_address = True

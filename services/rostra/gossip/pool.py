@@ -188,7 +188,7 @@ class Pool:
         assert self._sockets is not None
         driver = Driver(core, envelope, self._sockets, self._on_events, self.config.networks, f"serf_{self.config.pool}")
         faults = NetworkFaults(self.config.pool, core.config.address)
-        driver.on_tick = lambda now: faults.look(now, is_udp_blocked=core.is_udp_blocked)
+        driver.on_tick = lambda now: faults.check(now, is_udp_blocked=core.is_udp_blocked)
         self._running = core, driver
         core.serf.members.on_change = self._on_member_change
         self._on_member_change()

@@ -47,7 +47,7 @@ RETRY_S: Final = 15.0
 FIRST_RETRIES_S: Final = (0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
 UNDISTURBED_S: Final = 1.0
 """For this long after a failure, changes cause no early retry: with a thousand checks, some change all the time."""
-LEADER_LOOK_S: Final = 0.25
+LEADER_POLL_INTERVAL_S: Final = 0.25
 """Interval at which the sync checks for a new leader after a failure."""
 SYNC_WAIT_MAX_S: Final = 3.0
 """Longest time for which a caller waits until the catalog has its change. Agents respond within 7 s, and a client may give up earlier."""
@@ -362,7 +362,7 @@ class Push:
                 await asyncio.sleep(self._population() * SPREAD_S * self._rng.random())
                 return
             had_leader = has_leader
-            await asyncio.sleep(min(LEADER_LOOK_S, end - now))
+            await asyncio.sleep(min(LEADER_POLL_INTERVAL_S, end - now))
 
     async def _compare(self, loop: asyncio.AbstractEventLoop) -> None:
         self._holder_changed.clear()

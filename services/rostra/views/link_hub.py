@@ -89,14 +89,14 @@ class LinkCallers(Callers):
         self._name = name
         self._home = home
         self._close_reason = ""
-        self._look_ups: set[asyncio.Timeout] = set()
+        self._pending_lookups: set[asyncio.Timeout] = set()
         """Lets ``close`` interrupt the requests that wait for the provider."""
 
     def close(self, reason: str) -> None:
         self._close_reason = reason
         self.forget_all()
-        while self._look_ups:
-            self._look_ups.pop().reschedule(0)
+        while self._pending_lookups:
+            self._pending_lookups.pop().reschedule(0)
 
     async def _catalog_permissions(self, secret: str) -> TokenPermissions:
         self._require_use(await self._home.callers.permissions(secret))
@@ -112,11 +112,11 @@ class LinkCallers(Callers):
 
     async def _look_up(self, secret: str) -> TokenPermissions:
         async with asyncio.timeout(None) as interruption:
-            self._look_ups.add(interruption)
+            self._pending_lookups.add(interruption)
             try:
                 return await super()._catalog_permissions(secret)
             finally:
-                self._look_ups.discard(interruption)
+                self._pending_lookups.discard(interruption)
 
     async def _keep(self, secret: str, grants: TokenGrants) -> None:
         at_home = self._home.callers.permissions_now(secret)

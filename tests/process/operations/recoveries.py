@@ -6,7 +6,7 @@ import signal
 import time
 from pathlib import Path
 
-from rostra.agent.node.roster import UNCHECKED_LOOKS
+from rostra.agent.node.roster import UNCHECKED_AFTER_TICKS
 from tests.support.waiting import eventually
 
 from ..pages.journey_scene import FIVE
@@ -278,7 +278,7 @@ class Recoveries(steps.Procedures):
         for role in FIVE[:4]:
             own.replace(role, address=own[role].address)
         own.until(lambda: own.glance("own.service"), "DNS serves")
-        eventually(lambda: not own.glance("own.service"), UNCHECKED_LOOKS + FAILOVER_S, "the instance leaves")
+        eventually(lambda: not own.glance("own.service"), UNCHECKED_AFTER_TICKS + FAILOVER_S, "the instance leaves")
         own.replace("gateway")
         own.is_well()
         assert own.ask(f"kv/{session}").json()[0].get("Session") == session

@@ -30,7 +30,7 @@ async def test_the_tags_of_the_servers_decide(node, tags, told):
 
     isolation = Isolation(SimpleNamespace(list_members=list_members), node, "dc1")
     for now in range(5 * len(told)):
-        await isolation.look(now, is_stale=True)
+        await isolation.update(now, is_stale=True)
         assert isolation.is_announced == told[now // 5]
-    await isolation.look(100, is_stale=False)
+    await isolation.update(100, is_stale=False)
     assert not isolation.is_announced

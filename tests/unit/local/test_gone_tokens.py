@@ -20,7 +20,7 @@ async def test_services_are_named_while_their_token_is_gone_and_no_other_may_wri
     gone = GoneTokens(state, SimpleNamespace(for_requests="", for_agent="agent", for_definitions=""), callers)
 
     async def named():
-        await gone.look()
+        await gone.scan()
         return [each.details for each in troubles.present() if each.kind == "token_gone"]
 
     for name, token in (("web", "admin"), ("db", "admin"), ("mail", "new"), ("open", "")):

@@ -113,7 +113,7 @@ def test_after_a_long_outage_the_catalog_is_told_as_soon_as_there_is_a_leader() 
             bench.add("web")
             await asyncio.sleep(600.0)
             bench.cluster.failure = None
-            await asyncio.sleep(2 * push.LEADER_LOOK_S)
+            await asyncio.sleep(2 * push.LEADER_POLL_INTERVAL_S)
             assert names(bench) == ["consul", "web"]
 
     run(main())

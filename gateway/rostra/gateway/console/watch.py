@@ -35,7 +35,7 @@ PATIENCE_S: Final = 10.0
 """How long a query blocks for a change before it is repeated."""
 SHORT_PATIENCE_S: Final = 2.0
 """The same for lists that depend on more than the servers' log: on the dns role, or on the state of the servers themselves."""
-LOOKED_AT: Final = frozenset({"now", "instances", "cluster"})
+POLLED_LISTS: Final = frozenset({"now", "instances", "cluster"})
 
 Ask: TypeAlias = Callable[[ReadOptions], Awaitable[Fields]]
 
@@ -48,7 +48,7 @@ class Watched:
         self.failure: RostraError | None = None
         """The error that fails all readers together. Otherwise each would wait for its own timeout."""
         self._key = ROW_KEYS.get(name)
-        self._patience_s = SHORT_PATIENCE_S if name in LOOKED_AT else PATIENCE_S
+        self._patience_s = SHORT_PATIENCE_S if name in POLLED_LISTS else PATIENCE_S
         self._response: Fields = {}
         self._whole: Event | None = None
         self._change: Event | None = None

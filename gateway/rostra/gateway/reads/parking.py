@@ -21,7 +21,7 @@ from rostra.gateway.reads.resultsets import ResultSet
 from rostra.gateway.reads.slices import is_quick
 from rostra.views.reader import Reading
 
-LOOK_AGAIN_S: Final = 600.0
+WATCH_RENEWAL_S: Final = 600.0
 """Interval at which the watch of a response is renewed. Its value does not affect behavior."""
 RETRY_S: Final = 0.25
 """Delay before a retry if the views cannot be watched because no snapshot has been received yet."""
@@ -83,7 +83,7 @@ class _Lot:
     async def _run(self) -> None:
         while self._parked:
             try:
-                reading = await self._parking.reads.reader.wait(self._read.topics, self._any_due, timeout_s=LOOK_AGAIN_S)
+                reading = await self._parking.reads.reader.wait(self._read.topics, self._any_due, timeout_s=WATCH_RENEWAL_S)
             except Busy:  # no memory for the view; each query reads once more, and gets the error
                 await self._end(list(self._parked), None)
             except RostraError:

@@ -26,22 +26,22 @@ class AuthorityFiles:
     def __init__(self, directory: AdmissionDirectory, clock: Callable[[], float] = time.monotonic) -> None:
         self._directory = directory
         self._clock = clock
-        self._look_at = 0.0
-        self._looking = asyncio.Lock()
+        self._refresh_at = 0.0
+        self._refresh_lock = asyncio.Lock()
         self._stamps: Stamps = {}
         self._found = Authorities(0, ())
 
     async def read(self) -> Authorities:
         """Returns the CA certificates with their blocking-query index. Raises ``Unavailable`` if there are none."""
-        async with self._looking:
-            if self._clock() >= self._look_at:
-                await on_disk(self._look)
-                self._look_at = self._clock() + KEEP_S
+        async with self._refresh_lock:
+            if self._clock() >= self._refresh_at:
+                await on_disk(self._refresh)
+                self._refresh_at = self._clock() + KEEP_S
         if not self._found.all:
             raise Unavailable("this agent knows no authority yet: it has not received its certificate from a server")
         return self._found
 
-    def _look(self) -> None:
+    def _refresh(self) -> None:
         directory = self._directory
         stamps = stamps_of([directory.certificate, directory.authority, directory.client_authorities])
         if stamps == self._stamps:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from rostra.agent.admission.keys import LOOK_S
+from rostra.agent.admission.keys import FILE_POLL_INTERVAL_S
 from rostra.common.model.admission import Issuer, issuer_of
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import is_server
@@ -51,7 +51,7 @@ class GossipView:
             if self.servers and not self.is_lost:
                 self.changed.set()
             self.is_lost = True
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(FILE_POLL_INTERVAL_S)
 
     def see(self, event: MemberEvent) -> None:
         if isinstance(event, Members):

@@ -41,7 +41,7 @@ from rostra.gossip.storage import PoolStorage
 AUTHORITY_DAYS: Final = 100 * 365
 AUTHORITY_BEGINS: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """A CA is valid from 1970, so that it also works if the clock was ahead when it was created."""
-LOOK_S: Final = 0.5
+FILE_POLL_INTERVAL_S: Final = 0.5
 """How often each process of a node polls for new files."""
 
 

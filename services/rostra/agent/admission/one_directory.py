@@ -25,7 +25,7 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
 
-LOOK_S: Final = 0.1
+POLL_INTERVAL_S: Final = 0.1
 
 
 def has_catalogs_directory(settings: Settings) -> bool:
@@ -66,7 +66,7 @@ async def wait_for_files(settings: Settings, last: Path) -> None:
     log.info("waiting for the process with gossip, which admits the node", extra={"folder": last.parent})
     await _require_shared_directory(settings, last)
     while needs_files and not _exists(last):  # noqa: ASYNC110
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
 
 
 async def _require_shared_directory(settings: Settings, last: Path) -> None:
@@ -84,7 +84,7 @@ async def _require_shared_directory(settings: Settings, last: Path) -> None:
         if responses:
             raise RostraError(f"gossip at {listeners[0]} has another data directory than {data}: {_advice(settings)}")
         failures.note(RostraError(f"if gossip runs on another host, {_advice(settings)}"))
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
 
 
 def _advice(settings: Settings) -> str:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from rostra.agent.admission.auto_encrypt import AutoEncrypt
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.gossip_view import GossipView
-from rostra.agent.admission.keys import LOOK_S
+from rostra.agent.admission.keys import FILE_POLL_INTERVAL_S
 from rostra.agent.admission.one_directory import only_writer
 from rostra.agent.admission.replica_reporter import ReplicaReporter
 from rostra.agent.admission.reporter import REFUSED, Reporter
@@ -115,7 +115,7 @@ class Renewal(Part):
             await next_round(self._view.changed)
             return
         with suppress(TimeoutError):
-            async with asyncio.timeout(LOOK_S):
+            async with asyncio.timeout(FILE_POLL_INTERVAL_S):
                 await self._view.changed.wait()
         self._view.changed.clear()
 

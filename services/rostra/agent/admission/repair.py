@@ -22,7 +22,7 @@ from cryptography import x509
 from rostra.agent.admission.environment import Environment
 from rostra.agent.admission.exchange import AdmissionResponse, Renew, ShowAuthority
 from rostra.agent.admission.joining_node import TRY_AGAIN_S, shown_authorities
-from rostra.agent.admission.keys import LOOK_S, NodeKeys
+from rostra.agent.admission.keys import FILE_POLL_INTERVAL_S, NodeKeys
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_response, own_ports
 from rostra.agent.tls.authority import fingerprint, public_part
@@ -96,7 +96,7 @@ class Repair:
         advice = "start or restart the gossip process to replace the file"
         log.warning("a file is damaged: waiting for a new one", extra={"file": corrupt[0], "advice": advice})
         while self.corrupt():  # noqa: ASYNC110
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(FILE_POLL_INTERVAL_S)
 
     def check_admin_env(self) -> None:
         """Warns if ``admin.env`` is incomplete. The agent no longer needs it, but it may be the only copy of the management token."""

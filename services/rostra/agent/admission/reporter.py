@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, Renew
 from rostra.agent.admission.gossip_view import GossipView
-from rostra.agent.admission.keys import LOOK_S, NodeKeys
+from rostra.agent.admission.keys import FILE_POLL_INTERVAL_S, NodeKeys
 from rostra.agent.admission.outcomes import NOT_RENEWED, PATIENCE_S, RENEWALS, Failures, note_renewal
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.report_times import ReportTimes
@@ -208,7 +208,7 @@ class Reporter:
         """
         task = asyncio.create_task(work, name="renewal: report")
         try:
-            while not (await asyncio.wait([task], timeout=LOOK_S))[0]:
+            while not (await asyncio.wait([task], timeout=FILE_POLL_INTERVAL_S))[0]:
                 await self.keep_files()
             return task.result()
         finally:
@@ -388,7 +388,7 @@ class Reporter:
             self._must_join |= keys != stored
             await self._gossip.set_keys(keys)
         if self._own.material.authorities != before.authorities:
-            await asyncio.sleep(2 * LOOK_S)  # the other processes in this directory load the files too
+            await asyncio.sleep(2 * FILE_POLL_INTERVAL_S)  # the other processes in this directory load the files too
         credentials = await on_disk(self._credentials)
         if (new := replace(credentials, epoch=response.epoch, authorities=response.authorities, member_of=response.cluster)) != credentials:
             await on_disk(self._keys.directory.write_credentials, new)

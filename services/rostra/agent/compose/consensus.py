@@ -64,7 +64,7 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
         timing=scaled_timing(settings.server.raft_multiplier),
         directory=process.path / "consensus" if process.path is not None and not settings.dev else None,
         expect=settings.server.voters_expected,
-        looks_first=_may_know_servers(process),
+        searches_first=_may_know_servers(process),
         was_admitted=settings.admission.is_on and not (has_cluster_file or settings.server.voters_expected),
         is_dev=settings.dev,
         first_index=first_index_of(settings),

@@ -36,7 +36,7 @@ from rostra.views.servers import ask_in_turn
 
 log = logging.getLogger("rostra.agent")
 
-LOOK_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 REPORT_MS: Final = 10_000
 """The heartbeat interval of the stream to the catalog. No heartbeats are needed, but with a longer interval gRPC would send pings."""
 NOTE: Final = "catalog-has-acl"
@@ -86,8 +86,8 @@ class ListenerAuthorizer:
 
     async def start(self) -> None:
         if self.may_change:
-            await self._look()
-            self._watch = asyncio.create_task(self._keep_looking(), name="access control of the catalog")
+            await self._poll()
+            self._watch = asyncio.create_task(self._watch_catalog(), name="access control of the catalog")
 
     async def stop(self) -> None:
         if self._watch is not None:
@@ -122,15 +122,15 @@ class ListenerAuthorizer:
         token: Token = found.value
         return token
 
-    async def _keep_looking(self) -> None:
+    async def _watch_catalog(self) -> None:
         """Follows the catalog's ACL mode over a Watch stream, which closes when that mode can change. Polls while there is no stream."""
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             with contextlib.suppress(RostraError, TimeoutError):
-                async with asyncio.timeout(LOOK_S) as opening, self._catalog().watch() as stream:
+                async with asyncio.timeout(POLL_INTERVAL_S) as opening, self._catalog().watch() as stream:
                     opening.reschedule(None)
                     await self._follow(stream)
-            await self._look()
+            await self._poll()
 
     async def _follow(self, stream: WatchStream) -> None:
         """Holds the stream open. Returns if polling is needed: the catalog is too old to report its mode, or the marker was not written."""
@@ -144,10 +144,10 @@ class ListenerAuthorizer:
     def _catalog(self) -> CatalogStreamClient:
         return CatalogStreamClient(self._process.wiring.channel("catalog"), self._process.identity, "consensus")
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         """Detects the catalog's ACL mode by calling a method that exists only with ACLs. If it does not respond, the last result stands."""
         try:
-            await AccessReplicationClient(self._process.wiring.channel("catalog")).status(LOOK_S)
+            await AccessReplicationClient(self._process.wiring.channel("catalog")).status(POLL_INTERVAL_S)
         except Unsupported:
             with contextlib.suppress(RostraError):  # a catalog without the acl block refuses requests if other servers have it
                 async with self._catalog().write() as stream:

@@ -33,7 +33,7 @@ from rostra.errors import NotServed, PermissionDenied, RostraError, Unavailable,
 from rostra.v1.catalog_stream_pb2 import CheckMembersRequest, CheckMembersResponse, MemberClaim
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
-LOOK_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 ASK_S: Final = 5.0
 REMOVED: Final = (
     "Permission denied: this node was removed from the cluster, or the servers have begun a new one: "
@@ -74,18 +74,18 @@ class MemberCheck:
     ``own`` has the trusted CAs. ``ask_catalog`` calls its argument with a channel to a catalog.
     """
 
-    def __init__(self, own: Certificates, server_name: str, ask_catalog: AskCatalog, look_s: float = LOOK_S) -> None:
+    def __init__(self, own: Certificates, server_name: str, ask_catalog: AskCatalog, poll_interval_s: float = POLL_INTERVAL_S) -> None:
         self._own = own
         self._own_key = _key_of(x509.load_pem_x509_certificate(own.material.chain))
         self._server_name = server_name
         self._ask_catalog = ask_catalog
-        self._look_s = look_s
+        self._poll_interval_s = poll_interval_s
         self._holders: dict[bytes, _Holder] = {}
         """The accepted callers, by certificate."""
         self._watch: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        self._watch = asyncio.create_task(self._keep_looking(), name="members at the doors")
+        self._watch = asyncio.create_task(self._recheck_periodically(), name="members at the doors")
 
     async def stop(self) -> None:
         if self._watch is not None:
@@ -155,9 +155,9 @@ class MemberCheck:
             return holder
         return self._holders.setdefault(holder.pem, holder)
 
-    async def _keep_looking(self) -> None:
+    async def _recheck_periodically(self) -> None:
         while True:
-            await asyncio.sleep(self._look_s)
+            await asyncio.sleep(self._poll_interval_s)
             self._holders = {pem: holder for pem, holder in self._holders.items() if holder.calls}
             holders = list(self._holders.values())
             for holder in holders:

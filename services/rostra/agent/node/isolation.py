@@ -17,7 +17,7 @@ from rostra.common.model.troubles import reaches_no_server
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.errors import RostraError
 
-LOOK_S: Final = 5.0
+POLL_INTERVAL_S: Final = 5.0
 """Shortest time between two reads of the member list."""
 SOUND_S: Final = 10.0
 """How long a server must appear healthy. Its own tag takes time to arrive, and clients take time to reconnect after an outage."""
@@ -31,19 +31,19 @@ class Isolation:
         self._gossip = gossip
         self._node = node
         self._datacenter = datacenter
-        self._looked_at = -math.inf
+        self._polled_at = -math.inf
         self._sound_since = math.inf
         self.is_announced = False
 
-    async def look(self, now: float, *, is_stale: bool) -> None:
+    async def update(self, now: float, *, is_stale: bool) -> None:
         """Updates ``is_announced``. ``is_stale`` is true if no server confirms the views of the process that runs the node's checks."""
         if not is_stale:
             self.is_announced = False
             self._sound_since = math.inf
             return
-        if self.is_announced or now - self._looked_at < LOOK_S:
+        if self.is_announced or now - self._polled_at < POLL_INTERVAL_S:
             return
-        self._looked_at = now
+        self._polled_at = now
         try:
             members, _ = await self._gossip.list_members(LAN, MemberStatus.ALIVE)
         except RostraError:

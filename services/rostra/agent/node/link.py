@@ -17,7 +17,7 @@ from grpc import aio
 
 from rostra.agent.housekeeping import ROUND_S
 from rostra.agent.node.own import OwnProcess
-from rostra.agent.node.roster import SILENT_LOOKS
+from rostra.agent.node.roster import MAX_SILENT_TICKS
 from rostra.common.loop.beats import next_beat
 from rostra.common.loop.stream_tasks import StreamTasks, write_all
 from rostra.common.loop.until_first_ends import run_until_first_ends
@@ -113,10 +113,10 @@ class Link(Part):
             self._tried.set()
             if isinstance(failure, Conflict):  # gossip has admitted another process
                 raise failure
-            await asyncio.sleep(SILENT_LOOKS * REPORT_S if isinstance(failure, PermissionDenied) else AGAIN_S)
+            await asyncio.sleep(MAX_SILENT_TICKS * REPORT_S if isinstance(failure, PermissionDenied) else AGAIN_S)
 
     async def _report_until_silence(self) -> None:
-        while self._silent_s < SILENT_LOOKS * REPORT_S:
+        while self._silent_s < MAX_SILENT_TICKS * REPORT_S:
             period_s = ROUND_S if self._report().state == ProcessState.RUNNING.value else REPORT_S
             self._silent_s += period_s
             await next_beat(period_s)

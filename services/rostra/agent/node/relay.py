@@ -36,7 +36,7 @@ from rostra.agent.housekeeping import next_round
 from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
-from rostra.agent.node.roster import FIRST_REPORT_LOOKS, MAX_DESCRIPTION_BYTES, ROLES, UNCHECKED_LOOKS, Roster, troubles_of
+from rostra.agent.node.roster import FIRST_REPORT_TICKS, MAX_DESCRIPTION_BYTES, ROLES, UNCHECKED_AFTER_TICKS, Roster, troubles_of
 from rostra.agent.node.sole_roles import RECONNECT_S, SOLE_ROLES, SUCCESSOR
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
@@ -78,7 +78,7 @@ REACHED_AT: Final = "at:"
 """The boot ID and gossip's address are stored as keys with these prefixes, because version 0.10 would reject a string value."""
 FORGOTTEN: Final = "forgotten"
 """A key that means that gossip started without the file, and does not know yet whether the node has had a local role."""
-LOOK_S: Final = 1.0
+TICK_INTERVAL_S: Final = 1.0
 REPEAT_AFTER: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
 PROBE_S: Final = 2.0
@@ -190,8 +190,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         """The ID of the process that ``_local_key`` describes."""
         described = own.describe()
         self._address_key = f"{REACHED_AT}{described.advertise_address} {described.address}"
-        first_looks = UNCHECKED_LOOKS if self._local_key.startswith(BOOT) or "local" in own.roles else FIRST_REPORT_LOOKS
-        self._roster = Roster(described, self._expected_roles(), first_looks, self._valid_looks())
+        first_report_ticks = UNCHECKED_AFTER_TICKS if self._local_key.startswith(BOOT) or "local" in own.roles else FIRST_REPORT_TICKS
+        self._roster = Roster(described, self._expected_roles(), first_report_ticks, self._result_validity_ticks())
         with_port = [role for role in self._elsewhere if role == "consensus" or (role == "catalog" and admits)]
         hosts = self._stored.get(HOSTS)
         self._hosts = Hosts(identity, with_port, hosts if isinstance(hosts, dict) else {})
@@ -212,13 +212,13 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         roles = [role for role in self._elsewhere if not (self._awaits_cluster and role in WITHOUT_LISTENER)]
         return {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
 
-    def _valid_looks(self) -> float:
+    def _result_validity_ticks(self) -> float:
         """Returns for how many ticks the node's existing check results stay valid while local has not reported."""
         if "local" not in self._elsewhere:
             return math.inf
         if self._local_key.startswith(BOOT) and self._local_key != BOOT + boot_id():
             return 0
-        return UNCHECKED_LOOKS if self._local_key == self._address_key else math.inf
+        return UNCHECKED_AFTER_TICKS if self._local_key == self._address_key else math.inf
 
     @property
     def _awaits_local(self) -> bool:
@@ -246,7 +246,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def run(self) -> None:
         probing = {"probe": self._keep_probing()} if self._elsewhere else {}
-        await run_until_first_ends(look=self._keep_looking(), store=self._keep_storing(), **probing)
+        await run_until_first_ends(look=self._tick_forever(), store=self._keep_storing(), **probing)
 
     async def Report(self, requests: Any, context: Any) -> AsyncIterator[ReportResponse]:  # noqa: N802
         stream = _Stream()
@@ -391,7 +391,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         for order in self._orders.values():
             order.take(process_id, OrderOutcome(error=reason))
 
-    async def _keep_looking(self) -> None:
+    async def _tick_forever(self) -> None:
         self._roster.report(self._own.describe())
         settled = None  # the state that was last announced
         while True:
@@ -407,16 +407,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._must_store.set()
                 settled = state if await self._announce() else None
             # The roster counts each tick as one second, which matters only if there are other processes.
-            await (next_beat(LOOK_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
+            await (next_beat(TICK_INTERVAL_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
             if time.monotonic() > self._refused_at + DOUBLED_S:
                 troubles.clear("doubled")
             self._roster.report(self._own.describe())
-            self._roster.look()
+            self._roster.tick()
 
     async def _announce(self) -> bool:
         """Updates the gossip tags. Returns False if the next tick must repeat this: after a failure, and while a process has a trouble."""
         of_local = {each.kind for process in self._roster.processes if "local" in process.roles for each in troubles_of(process)}
-        await self._isolation.look(asyncio.get_running_loop().time(), is_stale="stale_views" in of_local)
+        await self._isolation.update(asyncio.get_running_loop().time(), is_stale="stale_views" in of_local)
         is_final = not any(each.troubles for each in self._roster.processes)
         for pool in self._pools:
             try:
@@ -468,7 +468,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             self._must_store.clear()
             await self._locate_local()
             if not await self._store():
-                await next_beat(LOOK_S)
+                await next_beat(TICK_INTERVAL_S)
                 self._must_store.set()
 
     async def _locate_local(self) -> None:

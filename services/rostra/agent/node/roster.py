@@ -28,13 +28,13 @@ ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway", OBS
 _UP: Final = frozenset(state.value for state in ProcessState if state.is_up)
 MAX_PROCESSES: Final = 64
 MAX_DESCRIPTION_BYTES: Final = 4096
-SILENT_LOOKS: Final = 10
+MAX_SILENT_TICKS: Final = 10
 """A process that is silent for more than this many ticks is down."""
-UNCHECKED_LOOKS: Final = 20
+UNCHECKED_AFTER_TICKS: Final = 20
 """The node becomes critical if no local role has run for this many ticks. A restart takes less time."""
-FIRST_REPORT_LOOKS: Final = 60
+FIRST_REPORT_TICKS: Final = 60
 """The same limit after gossip starts, if local has another data directory. Local may have cached gossip's former address for 30 s."""
-SPARE_LOOKS: Final = 600
+REDUNDANT_ENTRY_TICKS: Final = 600
 """How long a process that is down stays in the list if other processes run its roles."""
 
 
@@ -69,22 +69,22 @@ class _Entry(Struct):
 class Roster:
     """The process list, starting with ``own``, the description of the gossip process.
 
-    ``expected`` has the roles that the node must have, and for each whether it was down when gossip last ran. ``first_looks`` is the number
-    of ticks that local has for its first report. The existing check results stay valid for ``valid_looks`` ticks.
+    ``expected`` has the roles that the node must have, and for each whether it was down when gossip last ran. ``first_report_ticks`` is the
+    number of ticks that local has for its first report. The existing check results stay valid for ``valid_ticks`` ticks.
     """
 
     def __init__(
-        self, own: NodeProcess, expected: Mapping[str, bool], first_looks: int = UNCHECKED_LOOKS, valid_looks: float = math.inf
+        self, own: NodeProcess, expected: Mapping[str, bool], first_report_ticks: int = UNCHECKED_AFTER_TICKS, valid_ticks: float = math.inf
     ) -> None:
         self.version = 0
         """Increases with each change of the list. Free disk space does not count, because it changes constantly."""
         self._own_roles = frozenset(own.roles)
         self._entries: dict[str, _Entry] = {}
-        self._looks_for_local = 0 if expected.get("local") else first_looks
+        self._ticks_until_unchecked = 0 if expected.get("local") else first_report_ticks
         """The ticks that remain until the node is unchecked."""
-        self._valid_looks = valid_looks
+        self._ticks_until_outdated = valid_ticks
         """The ticks that remain until the check results from before gossip's start are outdated. Infinite once local has taken over."""
-        self._looks_for_sync = math.inf
+        self._ticks_for_sync = math.inf
         """The ticks that remain for local to replace the results from before its outage. Infinite until it has started."""
         self.report(own)
         for role, was_lacking in expected.items():
@@ -97,17 +97,17 @@ class Roster:
     @property
     def is_unchecked(self) -> bool:
         """Whether no local role has reported in time."""
-        return self._looks_for_local <= 0
+        return self._ticks_until_unchecked <= 0
 
     @property
     def awaits_local(self) -> bool:
         """Whether local has not become ready yet (since gossip started, or since the node was unchecked), but still has time."""
-        return self._looks_for_sync > 0 and not self.is_unchecked
+        return self._ticks_for_sync > 0 and not self.is_unchecked
 
     @property
     def has_outdated_results(self) -> bool:
         """Whether local has yet to replace outdated check results. This is time-limited, in case local runs but never becomes ready."""
-        return -FIRST_REPORT_LOOKS < self._valid_looks <= 0 and not self.is_unchecked
+        return -FIRST_REPORT_TICKS < self._ticks_until_outdated <= 0 and not self.is_unchecked
 
     @property
     def lacking(self) -> list[str]:
@@ -153,7 +153,8 @@ class Roster:
         process.CopyFrom(described)
         if known is None:
             if "local" in process.roles and "local" not in self._roles(self._entries.values()):
-                self._looks_for_local = max(self._looks_for_local, UNCHECKED_LOOKS)  # a node's first local gets time to start
+                # a node's first local gets time to start
+                self._ticks_until_unchecked = max(self._ticks_until_unchecked, UNCHECKED_AFTER_TICKS)
             self._replace(process.roles)
             if len(self._entries) >= MAX_PROCESSES:
                 raise Busy(f"a node has at most {MAX_PROCESSES} processes")
@@ -164,12 +165,12 @@ class Roster:
         self._entries[process.id] = _Entry(process)
         if "local" in process.roles and process.has_started:
             if is_ready := process.state == ProcessState.RUNNING.value:
-                self._looks_for_sync = 0
-            elif self.is_unchecked or self._looks_for_sync == math.inf:
-                self._looks_for_sync = FIRST_REPORT_LOOKS
-            self._looks_for_local = UNCHECKED_LOOKS
-            if self._valid_looks > 0 or is_ready:
-                self._valid_looks = math.inf
+                self._ticks_for_sync = 0
+            elif self.is_unchecked or self._ticks_for_sync == math.inf:
+                self._ticks_for_sync = FIRST_REPORT_TICKS
+            self._ticks_until_unchecked = UNCHECKED_AFTER_TICKS
+            if self._ticks_until_outdated > 0 or is_ready:
+                self._ticks_until_outdated = math.inf
 
     def end(self, process_id: str, state: ProcessState, reason: str) -> None:
         """Marks a process as stopped or down, unless it already is."""
@@ -180,16 +181,16 @@ class Roster:
             if state is ProcessState.STOPPED and self._is_spare(entry):
                 del self._entries[process_id]
 
-    def look(self) -> None:
+    def tick(self) -> None:
         """Advances the time by one second, and marks silent processes as down."""
-        self._looks_for_local -= 1
-        self._looks_for_sync -= 1
-        self._valid_looks -= 1
+        self._ticks_until_unchecked -= 1
+        self._ticks_for_sync -= 1
+        self._ticks_until_outdated -= 1
         for process_id, entry in tuple(self._entries.items()):
             entry.silent += 1
-            if entry.silent > SILENT_LOOKS:
+            if entry.silent > MAX_SILENT_TICKS:
                 self.end(process_id, ProcessState.DOWN, "it does not answer")
-            if entry.silent > SPARE_LOOKS and self._is_spare(entry):
+            if entry.silent > REDUNDANT_ENTRY_TICKS and self._is_spare(entry):
                 del self._entries[process_id]
                 self.version += 1
 

@@ -80,7 +80,7 @@ class ExpiryWatch(Part):
 
     async def run(self) -> None:
         while True:
-            await self.look()
+            await self.check()
             await next_round()
 
     async def stop(self) -> None:
@@ -88,7 +88,7 @@ class ExpiryWatch(Part):
         _LEFT.clear()
         _SOON.clear()
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Logs what is due, and updates the tag."""
         now, loaded = self._clock(), self._loaded()
         self._repeat_at = {each: self._log(each, fields, now) for each, fields in ending(loaded, now)}

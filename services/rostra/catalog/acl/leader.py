@@ -28,7 +28,7 @@ log = logging.getLogger("rostra.catalog")
 TRY_AGAIN_S: Final = 1.0
 """Pause after a write failed, and shortest time between two removals of expired tokens."""
 LONGEST_SLEEP_S: Final = 3600.0
-LOOK_S: Final = 60.0
+EXPIRY_POLL_INTERVAL_S: Final = 60.0
 """The longest sleep until the next token expires, because the clock may be set meanwhile."""
 MAX_REMOVALS: Final = 256
 """The most expired tokens that are removed in one step."""
@@ -111,7 +111,7 @@ class AccessLeader:
         self._last_problem = ""
         if not tokens.next_expiration_ns:
             return LONGEST_SLEEP_S
-        return min(max((tokens.next_expiration_ns - date_ns) / 1e9, TRY_AGAIN_S), LOOK_S)
+        return min(max((tokens.next_expiration_ns - date_ns) / 1e9, TRY_AGAIN_S), EXPIRY_POLL_INTERVAL_S)
 
     async def _remove(self, accessor_ids: Sequence[str], term: int) -> None:
         """Removes the tokens one by one. ``ExpireTokens`` is not used, because it decides by the log's time, which may be ahead."""

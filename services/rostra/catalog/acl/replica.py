@@ -48,7 +48,7 @@ TRY_AGAIN_S: Final = 2.0
 """The pause after a refusal. If a server is merely unreachable, the next one is tried sooner."""
 SILENCE_S: Final = 30.0
 """The timeout for the next message. The primary datacenter sends one at least every 10 seconds."""
-LOOK_S: Final = 2.0
+AGE_CHECK_INTERVAL_S: Final = 2.0
 """How often a server checks the age of the copies. A follower gets it from its leader."""
 
 
@@ -88,9 +88,9 @@ class AccessReplica:
         while True:
             if not self._leader.is_here:
                 with contextlib.suppress(RostraError):  # without a response, the last proof ages
-                    self._learn(await AccessReplicationClient(await self._leader.get()).status(LOOK_S))
+                    self._learn(await AccessReplicationClient(await self._leader.get()).status(AGE_CHECK_INTERVAL_S))
             self._judge()
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(AGE_CHECK_INTERVAL_S)
 
     def _learn(self, reported: Replication) -> None:
         """Adopts the status that the leader has reported."""

@@ -35,7 +35,7 @@ class FormerMembers:
         self._since: dict[tuple[str, int], float] = {}
         """When each was first seen without a lease, by the name and the modify index of its record."""
 
-    def look(self, records: Mapping[str, int], configuration: Configuration, now: float) -> list[str]:
+    def expired(self, records: Mapping[str, int], configuration: Configuration, now: float) -> list[str]:
         """Returns the names whose records have expired. ``records`` has the modify index of each record, by case-folded name.
 
         A server reports at each start, which changes that index. So even a short run between two calls restarts its timer.

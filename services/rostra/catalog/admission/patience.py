@@ -36,7 +36,7 @@ class Patience:
         self.skipped.clear()
         self._since.clear()
 
-    def look(self, epoch: int, followers: Sequence[Follower], reported: Callable[[str], int | None], now: float) -> list[str]:
+    def update(self, epoch: int, followers: Sequence[Follower], reported: Callable[[str], int | None], now: float) -> list[str]:
         """Updates ``skipped``, and returns the newly skipped clients. ``reported`` returns the epoch in a node's record, or None."""
         behind = {each.name: each for each in followers if not each.has_all}
         if epoch != self._epoch or any(each.is_server for each in behind.values()):  # clients may fail because of that server

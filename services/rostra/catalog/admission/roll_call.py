@@ -71,7 +71,7 @@ class RollCall:
                 try:
                     if turn % TURNS_FOR_LEASES == 0:
                         await self._end_former_members()
-                    await self._look()
+                    await self._sweep()
                 except RostraError as error:
                     log.debug("the records of the nodes cannot be compared now", extra={"reason": error})
         finally:
@@ -81,7 +81,7 @@ class RollCall:
     def _store(self) -> Store:
         return self._parts.driver.state.store
 
-    async def _look(self) -> None:
+    async def _sweep(self) -> None:
         state, leadership = self._parts.driver.state, self._parts.leadership.current
         if not leadership.is_leader:
             self._names, self._strangers, self._waits = frozenset(), [], Absences()
@@ -144,7 +144,7 @@ class RollCall:
             and (record.is_replica or (configuration.engine and is_admitted_server(store, name)))
         }
         leadership, now = self._parts.leadership.current, asyncio.get_running_loop().time()
-        due = self._former.look(records, configuration, now)
+        due = self._former.expired(records, configuration, now)
         if not leadership.is_leader:
             return
         if self._term_since[0] != leadership.term:
@@ -180,7 +180,7 @@ class RollCall:
             self._strangers = [each.name async for each in in_slices(alive) if is_stranger(self._store, each)]
             self._listened = present
         now = asyncio.get_running_loop().time()
-        overdue = self._waits.look(self._strangers, now, has_leader=True, gossip_for_s=members.current_for_s)
+        overdue = self._waits.tick(self._strangers, now, has_leader=True, gossip_for_s=members.current_for_s)
         if (first := members.members.get(min(overdue, default=""))) is None:
             troubles.clear("stranger", source=self)
         else:

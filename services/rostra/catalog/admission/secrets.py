@@ -38,7 +38,7 @@ from rostra.errors import NotReady, RostraError, Unsupported
 
 log = logging.getLogger("rostra.catalog")
 
-LOOK_S: Final = 0.25
+POLL_INTERVAL_S: Final = 0.25
 """The pause between attempts while work remains. It grows by this amount for every thousand members."""
 REFUSED_S: Final = 5.0
 """The pause after the log has refused the first secrets, because a server that gossip does not show is too old."""
@@ -102,7 +102,7 @@ class SecretsKeeper:
         served = self._served[1] if self._served[0] == secrets.gossip_keys else ()
         renews_after_ns = round(self.settings.certificate_lifetime_s / 2 * 1e9)
         found = followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
-        for name in self._patience.look(secrets.epoch, found, self._reported, time.monotonic()):
+        for name in self._patience.update(secrets.epoch, found, self._reported, time.monotonic()):
             log.warning("a client does not take the new secrets: going on as if it were off", extra={"node": name, "epoch": secrets.epoch})
         if not all(each.has_keys for each in found):  # for example a client of version 0.3 that has joined since
             self._finished = 0
@@ -149,7 +149,7 @@ class SecretsKeeper:
     async def _work(self) -> None:
         while True:
             self._changed.clear()
-            pause_s = LOOK_S * (1 + len(self._members.members) // 1000)
+            pause_s = POLL_INTERVAL_S * (1 + len(self._members.members) // 1000)
             try:
                 if await self._do_what_is_due():
                     with suppress(TimeoutError):  # until the log has secrets, gossip may change the keys in the files

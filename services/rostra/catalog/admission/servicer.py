@@ -19,7 +19,7 @@ from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.backup_key import saving_servers, with_backup_key
 from rostra.catalog.admission.holders import access_holders, member_holders
 from rostra.catalog.admission.invitations import replacement
-from rostra.catalog.admission.secrets import LOOK_S, SecretsKeeper
+from rostra.catalog.admission.secrets import POLL_INTERVAL_S, SecretsKeeper
 from rostra.catalog.admission.steps import gossip_step, with_new_key, with_single_step
 from rostra.catalog.audit.lines import Change
 from rostra.catalog.backup.mark import recovery_mark
@@ -119,7 +119,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(FOLLOW_S):
                 while not all(each.has_keys for each in await keeper.followers()):  # noqa: ASYNC110 (gossip and the log both decide)
-                    await asyncio.sleep(LOOK_S)
+                    await asyncio.sleep(POLL_INTERVAL_S)
         return secrets_pb2.ChangeGossipKeyResponse(status=await self._status(caller))
 
     @in_any_datacenter(SecretsServiceStub)

@@ -19,7 +19,7 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.catalog")
 
-LOOK_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 RESPONSE_S: Final = 2.0
 
 
@@ -46,4 +46,4 @@ async def announce(
                 await gossip.set_tags(tags, list(owned), LAN, RESPONSE_S)
             except RostraError as error:
                 log.debug("the state of the backups cannot be announced", extra={"reason": error})
-        await next_beat(LOOK_S)
+        await next_beat(POLL_INTERVAL_S)

@@ -77,7 +77,7 @@ class DirectoryDestination(Directory):
     """A directory for backups. It is created if it is missing, unless the file system that held it has been unmounted."""
 
     kind = "folder"
-    look_s = 5.0
+    poll_interval_s = 5.0
     """How often the schedule checks that its newest backup is still there."""
 
     def __init__(self, path: Path) -> None:
@@ -130,7 +130,7 @@ class BucketDestination(Bucket):
     """An S3 bucket for backups. The draft is an unnamed file in ``TMPDIR``."""
 
     kind = "s3"
-    look_s = 30.0
+    poll_interval_s = 30.0
     """Longer than for a directory, because each poll is a request that costs money."""
 
     def draft(self, prefix: str) -> IO[bytes]:

@@ -46,7 +46,7 @@ from rostra.errors import NoLeader, NotReady
 log = logging.getLogger("rostra.catalog")
 
 
-LOOK_S: Final = 1.0
+TICK_INTERVAL_S: Final = 1.0
 FIRST_RETRY_S: Final = 5.0
 LAST_RETRY_S: Final = 300.0
 """The delay after a failure doubles up to this, or up to the backup interval if that is shorter."""
@@ -122,7 +122,7 @@ class BackupSchedule:
         """The time of the first backup that was saved before any listing had succeeded."""
         self._is_destination_checked = False
         """Whether the destination has been checked for a lost cluster. From then on, only the note file indicates one."""
-        self._look_at = 0.0
+        self._next_poll_at = 0.0
         self._has_lost_cluster = False
         self._undecided_until = math.inf
         """Until this time, the first listing may still reveal a lost cluster."""
@@ -143,16 +143,16 @@ class BackupSchedule:
                 else:
                     await asyncio.sleep(min(retry_s, self.report.interval_s))
                     retry_s = min(2 * retry_s, LAST_RETRY_S)
-            elif is_ready() and self._prefix == self._own_prefix() and asyncio.get_running_loop().time() >= self._look_at:
-                await self.look()
-            await asyncio.sleep(LOOK_S)
+            elif is_ready() and self._prefix == self._own_prefix() and asyncio.get_running_loop().time() >= self._next_poll_at:
+                await self.poll()
+            await asyncio.sleep(TICK_INTERVAL_S)
 
     def is_due(self) -> bool:
         """Whether ``attempt`` has work to do. Also detects any change that the newest backup lacks."""
         self._note_change()
         return self.report.is_failing or self._prefix != self._own_prefix() or self._needs_backup()
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Checks the destination between two backups. If the newest file is gone, or may be gone, another backup becomes due."""
         survey = asyncio.create_task(self._survey(), name="catalog: place of the backups")
         try:
@@ -202,7 +202,7 @@ class BackupSchedule:
 
     async def _survey(self) -> list[Stored]:
         """Lists the destination, and checks it for a missing newest file and a lost cluster. Returns the same as ``_cluster_files``."""
-        self._look_at = asyncio.get_running_loop().time() + self._destination.look_s
+        self._next_poll_at = asyncio.get_running_loop().time() + self._destination.poll_interval_s
         was_listed, self._is_listed = self._is_listed, False
         try:
             listed = await on_disk(self._destination.files, f"{self._parts.identity.datacenter}-")
@@ -262,7 +262,7 @@ class BackupSchedule:
         self._has_lost_cluster = lost is not None and (has_note or is_new_here)
         if lost is not None and self._has_lost_cluster:
             troubles.report(LOST_CLUSTER, f"Its last backup is {lost.name}. The note is {note}. Both are in {self._to}.")
-            self._look_at = min(self._look_at, asyncio.get_running_loop().time() + DirectoryDestination.look_s)
+            self._next_poll_at = min(self._next_poll_at, asyncio.get_running_loop().time() + DirectoryDestination.poll_interval_s)
             if not has_note:
                 self._first_s = min(self._first_s, int(self._clock()))
                 try:

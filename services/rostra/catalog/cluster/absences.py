@@ -25,14 +25,14 @@ class Absences(Generic[K]):
 
     def __init__(self) -> None:
         self._left_s: dict[K, float] = {}
-        self._looked_at = 0.0
+        self._last_tick_at = 0.0
 
-    def look(self, absent: Iterable[K], now: float, *, has_leader: bool, gossip_for_s: float) -> set[K]:
+    def tick(self, absent: Iterable[K], now: float, *, has_leader: bool, gossip_for_s: float) -> set[K]:
         """Advances the countdowns, and returns the nodes of ``absent`` whose grace period is over.
 
         Call it about once a second while gossip is responding. ``gossip_for_s`` is how long gossip has been continuously available.
         """
-        step_s, self._looked_at = min(now - self._looked_at, MAX_STEP_S), now
+        step_s, self._last_tick_at = min(now - self._last_tick_at, MAX_STEP_S), now
         least_s = 0.0 if has_leader else REJOIN_S / 2
         before, self._left_s = self._left_s, dict.fromkeys(absent, REJOIN_S)
         for key in before.keys() & self._left_s.keys():

@@ -70,7 +70,7 @@ class ChangeKind(enum.Enum):
 
     ADD = "adding server to raft"
     MOVE = "following server to its address"
-    LOOK = "looking whether the server has another store"
+    PROBE = "looking whether the server has another store"
     """Adds a server that Raft has lost as a learner again, to find out whether it now has a different store."""
     PROMOTE = "promoting server to voter"
     REMOVE = "removing server from raft"
@@ -228,7 +228,7 @@ def _found_by_gossip(seen: Situation) -> Iterator[Change]:
         elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
             yield Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
         elif node_id != seen.configuration.leader_id and all(map(is_lost, known)):
-            yield Change(ChangeKind.LOOK, found, "gossip shows it alive, and raft does not hear it")
+            yield Change(ChangeKind.PROBE, found, "gossip shows it alive, and raft does not hear it")
 
 
 def _removals(seen: Situation, settings: AutopilotConfiguration) -> Iterator[Change]:
@@ -278,7 +278,7 @@ class Departures:
         self._members: frozenset[str] = frozenset()
         self._left_at: dict[str, float] = {}
 
-    def look(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> Collection[str]:
+    def update(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> Collection[str]:
         """Returns the IDs of the nodes that are leaving. Call it on followers too, because a new leader must know that the former leader
         left."""
         members = frozenset(member.node_id for member in configuration.members)
@@ -327,7 +327,7 @@ class Autopilot:
         """Runs until cancelled."""
         while True:
             try:
-                await self._look()
+                await self._tick()
             except RostraError as error:
                 self._log_once(f"raft membership not changed: {error}")
             await next_beat(INTERVAL_S)
@@ -359,9 +359,9 @@ class Autopilot:
         if not self._members.is_current:
             return ()
         absent = {member.node_id for member in configuration.members} - {server.tags.get("id") for server in listed}
-        return self._absences.look(absent, now, has_leader=bool(configuration.leader_id), gossip_for_s=self._members.current_for_s)
+        return self._absences.tick(absent, now, has_leader=bool(configuration.leader_id), gossip_for_s=self._members.current_for_s)
 
-    async def _look(self) -> None:
+    async def _tick(self) -> None:
         try:
             configuration = await self._leadership.configurations.get_configuration(timeout_s=1.0)
         except RostraError:
@@ -370,7 +370,7 @@ class Autopilot:
         now = asyncio.get_running_loop().time()
         listed = self._servers(configuration)
         servers = servers_by_id(listed, configuration)
-        leaving = self._departures.look(configuration, servers, now)
+        leaving = self._departures.update(configuration, servers, now)
         overdue = self._overdue(configuration, listed, now)
         leads = self._leadership.current.is_leader
         metrics.show_autopilot(self._report(configuration, servers) if leads else None, listed)
@@ -398,7 +398,7 @@ class Autopilot:
         act = {
             ChangeKind.ADD: self._consensus.add_learner,
             ChangeKind.MOVE: self._consensus.add_learner,
-            ChangeKind.LOOK: self._consensus.add_learner,
+            ChangeKind.PROBE: self._consensus.add_learner,
             ChangeKind.PROMOTE: self._consensus.promote,
             ChangeKind.REMOVE: self._consensus.remove,
         }[change.kind]

@@ -73,7 +73,7 @@ class MissingNodes:
                 await self._compare()
             if seen != before or self._missing or (self._moved and turn % TURNS_FOR_MOVED == 0):
                 try:
-                    await self._look()
+                    await self._tick()
                 except RostraError as error:
                     log.debug("gossip was not told of missing nodes", extra={"reason": str(error)})
 
@@ -112,12 +112,12 @@ class MissingNodes:
                 moved.append(node)
         self._missing, self._moved = missing, moved
 
-    async def _look(self) -> None:
+    async def _tick(self) -> None:
         """Advances the grace periods, and reports to gossip which nodes to contact and which to list as failed."""
         members = self._members
         sought, failed = self._moved.copy(), []
         now, leadership = asyncio.get_running_loop().time(), self._leadership.current
-        self._overdue = self._absences.look(self._missing, now, has_leader=bool(leadership.leader), gossip_for_s=members.current_for_s)
+        self._overdue = self._absences.tick(self._missing, now, has_leader=bool(leadership.leader), gossip_for_s=members.current_for_s)
         if leadership.is_leader and await self.due():
             members.compare_all()
         async for key, node in in_slices(self._missing.items()):

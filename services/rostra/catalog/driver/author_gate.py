@@ -17,7 +17,7 @@ from rostra.common.model.authors import AUTHOR_LEVEL, LEADER, Author
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.errors import RostraError
 
-LOOK_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 
 
 class AuthorGate:
@@ -44,6 +44,6 @@ class AuthorGate:
             changes = self._state().changes
             if not changes.has_authors:
                 with contextlib.suppress(RostraError):
-                    if (await self._consensus.get_configuration(LOOK_S)).level >= AUTHOR_LEVEL:
+                    if (await self._consensus.get_configuration(POLL_INTERVAL_S)).level >= AUTHOR_LEVEL:
                         changes.has_authors = True
-            await next_beat(LOOK_S)
+            await next_beat(POLL_INTERVAL_S)

@@ -13,7 +13,7 @@ from rostra.catalog.store.sorted_records import SortedRecords
 from rostra.common.loop.time_slices import TimeSlice
 
 OBJECTS_PER_STEP: Final = 64
-LOOK_S: Final = 0.2
+POLL_INTERVAL_S: Final = 0.2
 """Interval at which an object that a task still uses is checked again. It is held meanwhile, or that task would free it in one step."""
 _UNSHARED: Final = 2
 """The reference count of an object that only a list holds: one for the list, and one for the argument of ``sys.getrefcount``."""
@@ -42,7 +42,7 @@ class Discarded:
         if sys.getrefcount(held[0]) == _UNSHARED:
             self._begin([_dismantle(held)])
         else:
-            asyncio.get_running_loop().call_later(LOOK_S, self._begin_if_unused, held)
+            asyncio.get_running_loop().call_later(POLL_INTERVAL_S, self._begin_if_unused, held)
 
     def _begin(self, work: list[Iterator[Any]]) -> None:
         is_idle = not self._left

@@ -22,9 +22,9 @@ from rostra.common.telemetry.clock_check import BOUND_S
 from rostra.common.text.durations import format_duration
 from rostra.errors import RostraError
 
-LOOK_S: Final = 1.0
+TICK_INTERVAL_S: Final = 1.0
 STEP_S: Final = 1.0
-LOOKS_AHEAD: Final = 5
+TICKS_BEFORE_REPORT: Final = 5
 """The problem ``log_ahead`` is reported after this many consecutive ticks. A leader corrects the date sooner."""
 
 
@@ -47,7 +47,7 @@ class LogTimeKeeper:
         self._writes = writes
         self._on_step = on_step
         self._wall_lead_s = time.time() - time.monotonic()
-        self._looks_ahead = 0
+        self._ticks_ahead = 0
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -55,23 +55,23 @@ class LogTimeKeeper:
         seen_index, seen_at = 0, clock()
         try:
             while True:
-                await next_beat(LOOK_S)
+                await next_beat(TICK_INTERVAL_S)
                 state, current = self._driver.state, self._leadership.current
                 if state.applied_index != seen_index:
                     seen_index, seen_at = state.applied_index, clock()
-                self._look_for_step()
+                self._check_for_clock_jump()
                 self._compare_date()
                 is_over = 0 < state.store.keys.locks.next_end_ns <= state.time_ns + (clock() - seen_at) * 1e9
-                if self._writes is not None and current.is_leader and (is_over or self._looks_ahead):
+                if self._writes is not None and current.is_leader and (is_over or self._ticks_ahead):
                     with contextlib.suppress(RostraError):  # the next tick tries again
                         await self._writes.write(CommandGroup(()), only_in_term=current.term)
                 if self._writes is not None and self._driver.caught_up and self._driver.state.needs_alignment:
                     with contextlib.suppress(RostraError):
-                        await self._writes.write(CommandGroup((), aligns_indexes=True), timeout_s=LOOK_S)
+                        await self._writes.write(CommandGroup((), aligns_indexes=True), timeout_s=TICK_INTERVAL_S)
         finally:
             troubles.clear("log_ahead", source=self)
 
-    def _look_for_step(self) -> None:
+    def _check_for_clock_jump(self) -> None:
         lead_s = time.time() - time.monotonic()
         if abs(lead_s - self._wall_lead_s) > STEP_S:
             self._wall_lead_s = lead_s
@@ -79,8 +79,8 @@ class LogTimeKeeper:
 
     def _compare_date(self) -> None:
         ahead_s = (self._driver.state.date_ns - time.time_ns()) / 1e9
-        self._looks_ahead = self._looks_ahead + 1 if self._driver.caught_up and ahead_s > BOUND_S else 0
-        if self._looks_ahead >= LOOKS_AHEAD:
+        self._ticks_ahead = self._ticks_ahead + 1 if self._driver.caught_up and ahead_s > BOUND_S else 0
+        if self._ticks_ahead >= TICKS_BEFORE_REPORT:
             troubles.report("log_ahead", f"It is {format_duration(round(ahead_s))} ahead of this server's clock.", source=self)
         else:
             troubles.clear("log_ahead", source=self)

@@ -25,7 +25,7 @@ from rostra.views.applied_index import AppliedIndex
 
 ASK_AGAIN_S: Final = 0.02
 """Pause after a failed round."""
-LOOK_S: Final = 0.5
+DISK_POLL_INTERVAL_S: Final = 0.5
 """While reads wait, consensus is polled at this interval to find out whether its disk is full or hangs."""
 NO_CONSENSUS: Final = "the catalog cannot reach the consensus role of its server"
 DISK_PROBLEMS: Final = {
@@ -83,7 +83,7 @@ class ReadRounds:
         self._read_index = 0
         self._is_cut_off = False
         self._disk_problem = ""
-        self._look_at_disk = asyncio.Event()
+        self._needs_disk_check = asyncio.Event()
         self._read_hint = read_hint
         self.consensus_process = ""
         """The ID of the consensus process that serves the rounds. It is passed to ``read_hint``, because only that process's hint is
@@ -99,7 +99,7 @@ class ReadRounds:
             return self._applied.index
         limit_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
         limit_s = min(limit_s, self._patience_s(self._hold_s))
-        self._look_at_disk.set()
+        self._needs_disk_check.set()
         if limit_s <= 0:
             raise self.failure()
         try:
@@ -164,11 +164,11 @@ class ReadRounds:
     async def _watch_disk(self) -> None:
         while True:
             if not self._disk_problem:
-                await self._look_at_disk.wait()
-            await asyncio.sleep(LOOK_S)
-            self._look_at_disk.clear()
+                await self._needs_disk_check.wait()
+            await asyncio.sleep(DISK_POLL_INTERVAL_S)
+            self._needs_disk_check.clear()
             with contextlib.suppress(RostraError):
-                stats = (await self._consensus.get_status(LOOK_S)).stats
+                stats = (await self._consensus.get_status(DISK_POLL_INTERVAL_S)).stats
                 self._disk_problem = next((text for key, text in DISK_PROBLEMS.items() if key in stats), "")
 
     async def _round(self, consistency: Consistency) -> int:

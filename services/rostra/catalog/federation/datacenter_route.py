@@ -46,7 +46,7 @@ OPENING_S: Final = 3.0
 """Time that a new route may take for TCP, TLS, its Hello and its first barrier."""
 CALLS_PER_CHANNEL: Final = 900
 """A server accepts 1000 calls on one connection, and queues further ones."""
-_LOOK_S: Final = 0.02
+_POLL_INTERVAL_S: Final = 0.02
 
 
 class _Channel(Struct, eq=False):
@@ -124,7 +124,7 @@ class DatacenterRoute:
     async def opened(self) -> None:
         """Waits while a new route makes its first connection."""
         while not (self.server or self.is_closed) and self._clock() < self._created_at + OPENING_S:  # noqa: ASYNC110 (as in ``chosen``)
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)
 
     def take(self, addresses: Sequence[str]) -> None:
         """Sets the addresses of the living servers. Errors from ``connect`` propagate."""
@@ -142,7 +142,7 @@ class DatacenterRoute:
         failover = self._failover
         while failover.state is not State.STAYING and not failover.is_exhausted and not self.is_closed:
             self._note_use()
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)
         if self.is_closed or not (failover.server or self._upstreams):
             raise NoPath
         address = failover.server or self._rng.choice(self._upstreams).address

@@ -107,13 +107,13 @@ class Selector:
             return map(sieve.checks, cut(checks), repeat(store.node), repeat(store))
         nodes = store.nodes.frozen()
 
-        def look_at_nodes() -> Iterator[list[Check]]:
+        def scan_nodes() -> Iterator[list[Check]]:
             """Passes all nodes through the sieve, so that it reports hidden nodes just as a read from views would."""
             for page in cut(nodes):
                 sieve.visible_nodes(page)
                 yield []
 
-        return chain(look_at_nodes(), map(sieve.checks, cut(checks), repeat(nodes.__getitem__), repeat(store)))
+        return chain(scan_nodes(), map(sieve.checks, cut(checks), repeat(nodes.__getitem__), repeat(store)))
 
     def _instances(self, store: Store, sieve: Sieve) -> Iterator[list[ServiceInstance]]:
         selection = self._selection

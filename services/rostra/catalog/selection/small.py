@@ -30,7 +30,7 @@ MAX_SHARED_BYTES: Final = 64 * 1024
 """Maximum size of one result. A larger value or list would delay the other clients that share the request."""
 MAX_LISTED: Final = 64
 """Maximum number of keys in a short list, and of entries in a small service or node."""
-MAX_LOOKED_AT: Final = 512
+MAX_SCANNED_KEYS: Final = 512
 """A response is complete when its lists have scanned this many keys, which takes about a millisecond."""
 LIST_AS_KEYS: Final = 8
 """Locating a list takes as long as scanning this many keys."""
@@ -57,7 +57,7 @@ class SmallReads:
         self, wanted: Sequence[bytes | KeyPrefix], tokens: Sequence[str], consistency: Consistency, timeout_s: float | None
     ) -> FoundKeys:
         await self._reads.wait(consistency, timeout_s)
-        total = looked_at = 0
+        total = scanned = 0
         results: list[FoundKey | None] = []
         for each, caller in zip(wanted, map(self._access.caller_now, tokens), strict=True):
             found = None if caller is None else self._keys(each, caller)
@@ -66,8 +66,8 @@ class SmallReads:
                 break
             results.append(found)
             if isinstance(each, KeyPrefix):
-                looked_at += LIST_AS_KEYS + (MAX_LISTED if found is None else len(found.listed))
-                if looked_at >= MAX_LOOKED_AT:
+                scanned += LIST_AS_KEYS + (MAX_LISTED if found is None else len(found.listed))
+                if scanned >= MAX_SCANNED_KEYS:
                     break
         return FoundKeys(results, self._reads.contact_after_wait(consistency))
 

@@ -150,17 +150,17 @@ def _whole_parts(records: Iterator[KeyValue]) -> Iterator[Sequence[KeyValue]]:
 def _parts(records: Iterable[KeyValue | None], limit: int) -> Iterator[Sequence[KeyValue]]:
     """Groups records into parts. A ``None`` is a hidden key: it counts toward a part's work limit, but is not included."""
     part: list[KeyValue] = []
-    size = looked_at = found = 0
+    size = scanned = found = 0
     for record in records:
-        looked_at += 1
+        scanned += 1
         if record is not None:
             part.append(record)
             size += len(record.key) + len(record.value)
             found += 1
             if found == limit:
                 break
-        if size >= PART_BYTES or looked_at >= PART_KEYS:
+        if size >= PART_BYTES or scanned >= PART_KEYS:
             yield part
-            part, size, looked_at = [], 0, 0
+            part, size, scanned = [], 0, 0
     if part:
         yield part

@@ -27,7 +27,7 @@ from rostra.errors import NotFound, NotLeader, RostraError
 
 log = logging.getLogger("rostra.catalog")
 
-LOOK_S: Final = 0.05
+MIN_SCAN_INTERVAL_S: Final = 0.05
 """Shortest time between two scans of the sessions, so that many new sessions cost one scan."""
 TRY_AGAIN_S: Final = 0.5
 """Pause after a session could not be destroyed."""
@@ -165,7 +165,7 @@ class SessionExpiry:
                 try:
                     async with asyncio.timeout(wait_s):
                         await wake.wait()
-                        await asyncio.sleep(LOOK_S)
+                        await asyncio.sleep(MIN_SCAN_INTERVAL_S)
                 except TimeoutError:
                     pass
         finally:

@@ -18,7 +18,7 @@ from rostra.errors import Unavailable
 Secret = Literal["gossip-key", "authority"]
 
 PATH: Final = "/v1/operator/secrets"
-LOOK_S: Final = 0.25
+POLL_INTERVAL_S: Final = 0.25
 SAY_AGAIN_S: Final = 2.0
 """Within one step, the list of pending nodes is printed at most this often."""
 GIVE_UP_S: Final = 60.0
@@ -213,7 +213,7 @@ def _next_status(api: Api, status: Mapping[str, Any]) -> Mapping[str, Any]:
     """Polls the status again after a pause. Retries during an election."""
     answered_at = time.monotonic()
     while True:
-        time.sleep(LOOK_S * (1 + status["Nodes"] // 250))
+        time.sleep(POLL_INTERVAL_S * (1 + status["Nodes"] // 250))
         try:
             return _status(api)
         except (Unavailable, Refused) as error:

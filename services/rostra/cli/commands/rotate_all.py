@@ -260,7 +260,7 @@ def _patiently(request: Callable[[], T]) -> T:
         except Refused as error:
             if not (error.code in (429, 500, 503, 504) or "no quorum" in error.reason) or time.monotonic() > until:
                 raise
-        time.sleep(rotate.LOOK_S)
+        time.sleep(rotate.POLL_INTERVAL_S)
 
 
 def _print_what_is_left(progress: Progress) -> None:

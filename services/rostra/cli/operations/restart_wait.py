@@ -26,7 +26,7 @@ REPEAT_S: Final = 5.0
 NOT_IMPLEMENTED: Final = 501
 
 
-class Look(NamedTuple):
+class HealthPollResult(NamedTuple):
     """The result of one poll of the cluster's health."""
 
     text: str
@@ -40,31 +40,31 @@ def wait(api: Api, limit_s: float, *, is_own_datacenter: bool) -> int:
     """Polls until a result has persisted or ``limit_s`` has passed, and returns the exit code. The progress goes to standard error."""
     since = time.monotonic()
     deadline = since + limit_s
-    last: Look | None = None
-    shown, shown_at = Look(""), since - REPEAT_S
+    last: HealthPollResult | None = None
+    shown, shown_at = HealthPollResult(""), since - REPEAT_S
     while True:
         timeout_s = min(RESPONSE_S, max(POLL_S, deadline - time.monotonic()))
-        look = _look(api, timeout_s, is_own_datacenter=is_own_datacenter)
+        result = _poll(api, timeout_s, is_own_datacenter=is_own_datacenter)
         now = time.monotonic()
-        if look != last:
-            last, since = look, now
-        if look.code is not None and now - since >= STEADY_S:
-            if look.code == exits.OK:
-                print_line(f"{look.text} The next server may be restarted.")
+        if result != last:
+            last, since = result, now
+        if result.code is not None and now - since >= STEADY_S:
+            if result.code == exits.OK:
+                print_line(f"{result.text} The next server may be restarted.")
             else:
-                complain(f"Error: {look.text}")
-            return look.code
+                complain(f"Error: {result.text}")
+            return result.code
         if now >= deadline:
-            so_far = "" if look.code is None else f" That has lasted only {now - since:.0f} of {STEADY_S:.0f} s."
-            complain(f"The time is up. Do not restart the next server. {look.text}{so_far}")
-            return exits.FAILED if look.code == exits.FAILED else exits.NOT_WELL
-        if look != shown and (look.code != shown.code or now - shown_at >= REPEAT_S):
-            shown, shown_at = look, now
-            complain(f"Waiting: {look.text}" + ("" if look.code is None else f" Checking that this remains true for {STEADY_S:.0f} s."))
+            so_far = "" if result.code is None else f" That has lasted only {now - since:.0f} of {STEADY_S:.0f} s."
+            complain(f"The time is up. Do not restart the next server. {result.text}{so_far}")
+            return exits.FAILED if result.code == exits.FAILED else exits.NOT_WELL
+        if result != shown and (result.code != shown.code or now - shown_at >= REPEAT_S):
+            shown, shown_at = result, now
+            complain(f"Waiting: {result.text}" + ("" if result.code is None else f" Checking that this remains true for {STEADY_S:.0f} s."))
         time.sleep(POLL_S)
 
 
-def _look(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> Look:
+def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollResult:
     """Polls the cluster once. Even a permission error must persist, because an agent that has just started may not know the token yet."""
 
     def get(path: str) -> Any:
@@ -73,33 +73,33 @@ def _look(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> Look:
     try:
         cluster = get("/v1/console/cluster")
         if "operator" in cluster["hidden"]:
-            return Look(_lacks_right(api), exits.FAILED)
-        look = _of_cluster(cluster)
-        if look.code is not None and is_own_datacenter:
+            return HealthPollResult(_lacks_right(api), exits.FAILED)
+        result = _of_cluster(cluster)
+        if result.code is not None and is_own_datacenter:
             status = get("/v1/console/status")
             if waiting := [role for each in status["services"] if each["state"] == "waiting" for role in each["roles"]]:
-                return Look(f"{status['node']} is not ready: {', '.join(waiting)}.")
+                return HealthPollResult(f"{status['node']} is not ready: {', '.join(waiting)}.")
     except Unavailable as error:
-        return Look(f"{error}.")
+        return HealthPollResult(f"{error}.")
     except Refused as refused:
         if refused.code == FORBIDDEN:
-            return Look(f"{refused}. {_lacks_right(api)}", exits.FAILED)
+            return HealthPollResult(f"{refused}. {_lacks_right(api)}", exits.FAILED)
         if refused.code in (NOT_FOUND, NOT_IMPLEMENTED):
-            return Look(f"{refused}. Use an agent that runs rostra 0.5 or later.", exits.FAILED)
-        return Look(f"{refused}.")
+            return HealthPollResult(f"{refused}. Use an agent that runs rostra 0.5 or later.", exits.FAILED)
+        return HealthPollResult(f"{refused}.")
     except (ValueError, KeyError, TypeError):
-        return Look("The answer is not that of an agent of rostra 0.5 or later. Check -http-addr.", exits.FAILED)
-    return look
+        return HealthPollResult("The answer is not that of an agent of rostra 0.5 or later. Check -http-addr.", exits.FAILED)
+    return result
 
 
 def _lacks_right(api: Api) -> str:
     return "The token needs operator:read." if api.has_token else f"A token with operator:read is needed. {HOW_TO_SIGN_IN}"
 
 
-def _of_cluster(cluster: Mapping[str, Any]) -> Look:
+def _of_cluster(cluster: Mapping[str, Any]) -> HealthPollResult:
     """Evaluates a response of ``/v1/console/cluster``."""
     if not cluster["from_leader"]:
-        return Look(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
+        return HealthPollResult(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
     servers = [each for each in cluster["servers"] if each["voter"] or not each.get("dev")]  # dev agents get no vote
     voters = cluster["voters"]
     faults = [f"{each['name']}: {each['reason'] or 'it has no vote yet'}." for each in servers if not (each["healthy"] and each["voter"])]
@@ -108,9 +108,9 @@ def _of_cluster(cluster: Mapping[str, Any]) -> Look:
     if not cluster["members_known"]:
         faults.append("The agent's gossip does not answer, so the expected number of servers is unknown.")
     if faults:
-        return Look(" ".join(faults))
+        return HealthPollResult(" ".join(faults))
     history = (cluster["term"], cluster["leader"], [(each["id"], each["stable_since_ms"]) for each in servers])
     if not cluster["can_lose"]:
         text = f"All servers are healthy, but a cluster of {voters} tolerates no failure: writes stop while a server restarts."
-        return Look(text, exits.NOT_WELL, history)
-    return Look(f"All {voters} servers vote, are healthy and have caught up.", exits.OK, history)
+        return HealthPollResult(text, exits.NOT_WELL, history)
+    return HealthPollResult(f"All {voters} servers vote, are healthy and have caught up.", exits.OK, history)

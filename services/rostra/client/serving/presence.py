@@ -29,7 +29,7 @@ log = logging.getLogger("rostra.client.serving")
 
 BEATS_PER_TTL: Final = 3
 """This allows for one lost and one late heartbeat."""
-LOOK_MIN_S, LOOK_MAX_S = 0.01, 1.0
+POLL_MIN_S, POLL_MAX_S = 0.01, 1.0
 """The bounds of the pause between two checks of whether the server listens yet."""
 REQUEST_MAX_S: Final = 0.5
 """How long a new connection gets to send its first request at shutdown. uvicorn drops connections without a request when it stops, and
@@ -143,12 +143,12 @@ class Presence:
 
     async def _located(self) -> Service | None:
         """Waits until the server listens, and returns the instance to register. Returns None if the process stops first."""
-        pause = LOOK_MIN_S
+        pause = POLL_MIN_S
         try:
             while not (names := [each.getsockname() for each in self._listening()]):
                 if await is_set_within(self._leaving, pause):
                     return None
-                pause = min(2 * pause, LOOK_MAX_S)
+                pause = min(2 * pause, POLL_MAX_S)
         except NotImplementedError:
             return self._registration.at(None)
         return self._registration.at(tcp_addresses(names))

@@ -23,7 +23,7 @@ from rostra.client.serving.listening import Listening, is_kept_by_gunicorn
 LEAVING: Final = "leaves as soon as there is another instance at its port"
 """The heartbeat output of a stopping worker, so that workers that stop together do not take each other for successors."""
 ENDED: Final = "has ended, and is removed by the next worker at its port"
-LOOK_S: Final = 0.25
+POLL_INTERVAL_S: Final = 0.25
 SUCCESSOR_MAX_S: Final = 60.0
 """The longest wait for a successor. The new workers may run a version of the application that does not register."""
 
@@ -39,7 +39,7 @@ async def await_successor(agent: Agent, service: Service, listening: Listening, 
                 return True
         except ClientError:
             break
-        if await is_set_within(hurried, LOOK_S):
+        if await is_set_within(hurried, POLL_INTERVAL_S):
             break
     return False
 
@@ -63,7 +63,7 @@ async def remove_predecessors(agent: Agent, service: Service) -> None:
             is_critical = any(each.service_id == service.id and each.status == CRITICAL for each in heartbeats)
             if not is_critical or {each.output for each in heartbeats if each.status == PASSING} != {ENDED}:
                 break
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
         for heartbeat in heartbeats:
             if heartbeat.output.endswith(ENDED):  # the agent adds a prefix when the TTL has expired
                 await agent.deregister(heartbeat.service_id)

@@ -24,8 +24,8 @@ _NAMED_MAX: Final = 1024
 
 
 class RefusedPeers(Part):
-    """A background component that polls for refused connections to the server port. ``look`` returns the connections to a port and host
-    that this side closed first."""
+    """A background component that polls for refused connections to the server port. ``find_closed`` returns the connections to a port and
+    host that this side closed first."""
 
     name = "strangers"  # also the label of the metric rostra_role_ready, so it stays
 
@@ -33,12 +33,12 @@ class RefusedPeers(Part):
         self,
         port: int,
         host: str = "",
-        look: Callable[[int, str], set[ClosedConnection]] = find_closed_connections,
+        find_closed: Callable[[int, str], set[ClosedConnection]] = find_closed_connections,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self._port = port
         self._host = host
-        self._look = look
+        self._find_closed = find_closed
         self._sleep = sleep
         self._seen: set[ClosedConnection] = set()
         self._named: set[str] = set()
@@ -66,7 +66,7 @@ class RefusedPeers(Part):
 
     async def _found(self) -> set[ClosedConnection]:
         try:
-            return await asyncio.to_thread(self._look, self._port, self._host)
+            return await asyncio.to_thread(self._find_closed, self._port, self._host)
         except OSError:  # this system does not support the query; the connections are refused anyway, but not logged
             return set()
 

@@ -114,7 +114,7 @@ class Statsd(Part):
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(PERIOD_S / 5):
-                family, socket_address = await _look_up(address)
+                family, socket_address = await _resolve(address)
                 with socket.socket(family, socket.SOCK_DGRAM) as sender:
                     sender.setblocking(False)
                     sender.connect(socket_address)
@@ -129,7 +129,7 @@ class Statsd(Part):
             self._failing.discard(server)
 
 
-async def _look_up(address: str) -> tuple[int, str | tuple[object, ...]]:
+async def _resolve(address: str) -> tuple[int, str | tuple[object, ...]]:
     """Resolves an address to a socket family and address. IPv4 is preferred, because most servers listen only there."""
     if address.startswith(UNIX):
         return socket.AF_UNIX, address.removeprefix(UNIX)

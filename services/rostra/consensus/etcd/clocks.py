@@ -57,7 +57,7 @@ class Clocks:
         """Forgets the recorded date, so that it is recorded again (see ``LogClock.forget_date``)."""
         self._clock.forget_date()
 
-    def look(self, *, leads: bool) -> None:
+    def recheck_skew(self, *, leads: bool) -> None:
         """Clears ``clock_off`` if this server is the leader or the clocks agree again, without waiting for a new batch. It never raises the
         problem: the last batch may just have arrived late, so only new batches do that."""
         if leads or self._other_s is None or abs(time.time() - time.monotonic() - self._other_s) <= BOUND_S:

@@ -117,7 +117,7 @@ class EtcdConsensus:
                 self._admitted.set()
         self._clocks.follow()
         self.state_machines.wake()
-        self._office.look()
+        self._office.on_state_changed()
         self._update_leadership()
         self.state_machines.check(asyncio.get_running_loop().time(), leads=self.leadership.is_leader)
 
@@ -155,7 +155,7 @@ class EtcdConsensus:
             if self._knows_end:
                 self._knew_end_at = clock()
             self._update_leadership()
-            self._entrance.look(is_inside=self.view.is_admitted)
+            self._entrance.update(is_inside=self.view.is_admitted)
             self.state_machines.check(clock(), leads=self._office.leads)
 
     async def _resign_when_cut_off(self) -> None:
@@ -193,7 +193,7 @@ class EtcdConsensus:
         while True:
             await asyncio.sleep(DUTIES_S)
             leadership = self._leadership.value
-            self._clocks.look(leads=leadership.is_leader)
+            self._clocks.recheck_skew(leads=leadership.is_leader)
             if leadership.is_leader and self._clocks.needs_date():
                 try:
                     await self._writer.state_date(leadership.term)

@@ -80,10 +80,10 @@ class Health:
         while True:
             await self._ask()
             await self._try_space()
-            self._look_at_versions(is_first=is_first)
+            self._check_versions(is_first=is_first)
             if self._fullest is not None:
                 is_first = False
-                self._look_at_size(self._fullest)
+                self._check_size(self._fullest)
             ANSWERING.set(self._answering)
             await asyncio.sleep(self._interval_s)
 
@@ -135,7 +135,7 @@ class Health:
         missed = set(endpoints) - found.keys() - refusing.keys()
         self._down, self._missed = self._missed & missed, missed
 
-    def _look_at_versions(self, *, is_first: bool) -> None:
+    def _check_versions(self, *, is_first: bool) -> None:
         for endpoint, status in self._found.items():
             if not is_too_old(status.version) or (endpoint, status.version) in self._reported:
                 continue
@@ -145,7 +145,7 @@ class Health:
                 raise Unsupported(problem)
             log.error(problem)
 
-    def _look_at_size(self, fullest: StatusResponse) -> None:
+    def _check_size(self, fullest: StatusResponse) -> None:
         share = 1.0 if self._is_full else _share(fullest)
         if share < WARN_AT:
             self._warned_at = 0.0

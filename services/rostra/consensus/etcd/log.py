@@ -184,12 +184,12 @@ def append_request(keys: Keys, log: Log, batch: Batch, election: Election | None
     """Returns the transaction that appends the batch. If it fails, its response contains the batches, or the leader, that prevented it."""
     free = keys.log(log.last_index + 1)
     conditions = [*has_last(keys, log), is_missing(free)]
-    writes, looks = [put(free, encode_batch(batch))], [get(free, keys.log_end, limit=PAGE)]
+    writes, reads_on_failure = [put(free, encode_batch(batch))], [get(free, keys.log_end, limit=PAGE)]
     if election is not None:
         conditions.append(is_missing(keys.leader))
         writes.append(put(keys.leader, election.leader, lease=election.lease))
-        looks.append(get(keys.leader))
-    return transaction(conditions, writes, looks)
+        reads_on_failure.append(get(keys.leader))
+    return transaction(conditions, writes, reads_on_failure)
 
 
 def appended_value(request: wire_pb2.TxnRequest) -> bytes:

@@ -79,7 +79,7 @@ class Office:
         leader = self._state.leader
         return leader is not None and leader.process == self.own.process and asyncio.get_running_loop().time() < self._held_until
 
-    def look(self) -> None:
+    def on_state_changed(self) -> None:
         """Wakes the election task if there is no leader."""
         if self._state.leader is None:
             self._changed.set()
@@ -188,7 +188,7 @@ class Office:
             self._held_until = began + left_s
             self._back_off.reset()
             self._follower.on_change()
-            await self._look_for_removal()
+            await self._check_for_removal()
             if self._is_removed and self.leads and self._state.servers:  # the last server has no successor
                 with contextlib.suppress(RostraError):
                     await self.resign()
@@ -199,7 +199,7 @@ class Office:
             return "etcd no longer has this server's log"
         return self._access.refusal or ("etcd renews the lease, but answers no call about keys" if self._access.is_stuck else "")
 
-    async def _look_for_removal(self) -> None:
+    async def _check_for_removal(self) -> None:
         """Detects that an operator has removed this server by deleting its key. A removed server keeps running, but does not lead.
 
         The watch may lag and still show the expiry of an earlier lease, so this method confirms the deletion with etcd.

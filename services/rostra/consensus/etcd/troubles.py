@@ -9,7 +9,7 @@ from typing import Final
 
 from rostra.common.telemetry import troubles
 
-LOOK_S: Final = 0.5
+POLL_INTERVAL_S: Final = 0.5
 
 
 async def report_troubles(find: Callable[[], Mapping[str, str]]) -> None:
@@ -18,7 +18,7 @@ async def report_troubles(find: Callable[[], Mapping[str, str]]) -> None:
     found: Mapping[str, str] = {}
     try:
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             before, found = found, find()
             for kind, details in found.items():
                 troubles.report(kind, details, source=find)

@@ -49,7 +49,7 @@ log = logging.getLogger("rostra.consensus")
 
 RETRY_S: Final = 0.25
 CALL_TIMEOUT_S: Final = 2.0
-LOOK_S: Final = 2.0
+CLUSTER_SEARCH_S: Final = 2.0
 """How long a server that may start a single-server cluster first searches gossip for an existing cluster."""
 JUMP_LEVEL: Final = 7
 """From this command level on, a restore can raise the indexes of a running cluster."""
@@ -197,7 +197,7 @@ class Bootstrapper:
         A dev agent ignores other joining dev agents that have no leader, because the voter that they lost may never return.
         """
         clock = asyncio.get_running_loop().time
-        until = clock() + LOOK_S
+        until = clock() + CLUSTER_SEARCH_S
         while not self._consensus.core.cluster_id:
             others = self._servers.others()
             try:
@@ -216,9 +216,9 @@ class Bootstrapper:
                 await self._defer_to_lower_id([server for server, status in statuses.items() if not status.cluster_id])
             except RostraError as error:
                 self._waiting.report(f"bootstrap is waiting: {error}")
-                until = clock() + LOOK_S
+                until = clock() + CLUSTER_SEARCH_S
             if not self._servers.is_current:  # the search counts only while gossip responds
-                until = clock() + LOOK_S
+                until = clock() + CLUSTER_SEARCH_S
             if clock() >= until and others == self._servers.others() and not self._consensus.core.cluster_id:
                 await self.begin_alone()
                 return

@@ -61,7 +61,7 @@ class ConsensusSettings(Struct, frozen=True):
       immediately. With 0, it takes part in another server's bootstrap, or waits until a cluster adds it.
     - ``was_admitted``: the server has been a member of a secure cluster, so it takes part in no bootstrap.
     - ``is_dev``: the server is a dev agent.
-    - ``looks_first``: with ``expect`` 1, the server first searches gossip for an existing cluster.
+    - ``searches_first``: with ``expect`` 1, the server first searches gossip for an existing cluster.
     - ``first_index``: the first log index of a cluster that this server starts or proposes.
     - ``first_index_without_jumps``: the minimum for that index if a server of version 0.6 takes part. With such a server, a later restore
       cannot raise the indexes.
@@ -73,7 +73,7 @@ class ConsensusSettings(Struct, frozen=True):
     timing: Timing
     directory: Path | None = None
     expect: int = 1
-    looks_first: bool = False
+    searches_first: bool = False
     was_admitted: bool = False
     is_dev: bool = False
     first_index: int = 1
@@ -168,7 +168,7 @@ class ConsensusRole:
 
     async def start(self) -> None:
         """Starts a new cluster if the store is empty and this server is to start one alone."""
-        if self._settings.expect == 1 and not self._settings.looks_first and not self.consensus.core.cluster_id:
+        if self._settings.expect == 1 and not self._settings.searches_first and not self.consensus.core.cluster_id:
             await self._bootstrapper.begin_alone()
 
     async def run(self) -> None:
@@ -184,7 +184,7 @@ class ConsensusRole:
                 group.create_task(self._watch_for_duplicate_id(), name="consensus: other processes of this node")
                 if self._settings.expect != 1:
                     group.create_task(self._bootstrapper.run(), name="consensus: bootstrap")
-                elif self._settings.looks_first:
+                elif self._settings.searches_first:
                     group.create_task(self._bootstrapper.start_alone(is_dev=self._settings.is_dev), name="consensus: bootstrap")
                 if self._check is not None:
                     group.create_task(self._check.verdict(), name="consensus: check of the log")

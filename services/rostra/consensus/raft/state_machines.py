@@ -96,9 +96,9 @@ class StateMachines(Attachments):
 
     # -- progress ----------------------------------------------------------------------------------------------------
 
-    def look(self, now: float) -> None:
+    def update_stalls(self, now: float) -> None:
         """Updates the stall detection, as in the base class. A stalled server delays its next election, so that another server wins."""
-        super().look(now)
+        super().update_stalls(now)
         if self.deadline <= self._clock():  # a sole voter has no timer for a primary that attached after its last turn
             self._driver.wake()
         core = self.core

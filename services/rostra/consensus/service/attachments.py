@@ -88,12 +88,12 @@ class Attachments(ABC):
         for attachment in self._attachments:
             attachment.wake()
 
-    def look(self, now: float) -> None:
+    def update_stalls(self, now: float) -> None:
         """Updates ``stalls`` from the work that this server is currently waiting for, and from its connectivity faults."""
         awaited = dict(self._awaited())
         for faults in self.link_faults.values():
             awaited.update(faults)
-        self.stalls.look(awaited, now)
+        self.stalls.update(awaited, now)
 
     @property
     def unreached_servers(self) -> Sequence[str]:

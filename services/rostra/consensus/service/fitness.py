@@ -111,7 +111,7 @@ class Fitness(part.Part):
             has_lasted = state_machines.stalls.stalled is stalls.PARTITIONED_GOSSIP
             if has_lasted and not any(map(_hears_members, links.values())):
                 self._all_isolated_at = asyncio.get_running_loop().time()
-            await next_beat(stalls.LOOK_S if faults or self.unfit() else POLL_S)
+            await next_beat(stalls.POLL_INTERVAL_S if faults or self.unfit() else POLL_S)
 
     async def disputed(self, names: Collection[str]) -> set[str]:
         """Returns the members among ``names`` that may be alive, although this server's gossip considers them failed."""

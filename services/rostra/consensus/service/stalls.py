@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
-LOOK_S: Final = 0.5
+POLL_INTERVAL_S: Final = 0.5
 """Interval at which the caller must update ``Stalls``."""
 STALL_S: Final = 4.0
 """Work that has not advanced for this long is stalled."""
@@ -70,7 +70,7 @@ Awaited: TypeAlias = Mapping[Part, object]
 
 
 class Stalls:
-    """How long each kind of work on one server has been without progress, as of the last ``look``.
+    """How long each kind of work on one server has been without progress, as of the last ``update``.
 
     ``stalled`` is the first kind that has waited for its ``stall_s``. ``hindrance`` is that kind, or else one that is a fault from the
     first moment. A server with a fault is not fit to lead.
@@ -80,16 +80,16 @@ class Stalls:
         self.stalled: Part | None = None
         self.hindrance: Part | None = None
         self._waits: dict[Part, tuple[object, float]] = {}
-        self._longest: deque[float] = deque([0.0], maxlen=round(STALL_S / LOOK_S))
-        self._looked_at = math.inf
+        self._longest: deque[float] = deque([0.0], maxlen=round(STALL_S / POLL_INTERVAL_S))
+        self._updated_at = math.inf
 
-    def look(self, awaited: Awaited, now: float) -> None:
-        """Updates the waiting times. Must be called every ``LOOK_S``.
+    def update(self, awaited: Awaited, now: float) -> None:
+        """Updates the waiting times. Must be called every ``POLL_INTERVAL_S``.
 
         If this process was paused, at most two intervals of that time count, because the progress reports from that time have not been read
         yet.
         """
-        passed_s, self._looked_at = min(max(0.0, now - self._looked_at), 2 * LOOK_S), now
+        passed_s, self._updated_at = min(max(0.0, now - self._updated_at), 2 * POLL_INTERVAL_S), now
         before, self._waits = self._waits, {}
         for part, mark in awaited.items():
             stays = part in before and before[part][0] == mark

@@ -20,7 +20,7 @@ from rostra.common.telemetry import troubles
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.core.quorum import majority
 from rostra.consensus.service.engine import Engine
-from rostra.consensus.service.stalls import LOOK_S, STALL_S, Part
+from rostra.consensus.service.stalls import POLL_INTERVAL_S, STALL_S, Part
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2
 
@@ -54,7 +54,7 @@ class Succession:
         self._hand_over = hand_over
         self._elects = elects
         self._logged: set[str] = set()
-        self._committed: deque[int] = deque([0], maxlen=round(STALL_S / LOOK_S))
+        self._committed: deque[int] = deque([0], maxlen=round(STALL_S / POLL_INTERVAL_S))
         """The commit index at each poll of the last ``STALL_S``, the oldest first."""
 
     async def run(self) -> None:
@@ -63,8 +63,8 @@ class Succession:
         try:
             async with asyncio.TaskGroup() as tasks:
                 while True:
-                    await next_beat(LOOK_S)
-                    self._engine.state_machines.look(asyncio.get_running_loop().time())
+                    await next_beat(POLL_INTERVAL_S)
+                    self._engine.state_machines.update_stalls(asyncio.get_running_loop().time())
                     self._committed.append(self._engine.view.commit_index)
                     self._report_trouble()
                     if (part := self._reason()) is None:

@@ -128,7 +128,7 @@ class _Known:
         if group.services and (needed := needed_by(self.containers[container_id], group)):
             self._needed[container_id] = needed
 
-    async def look_up(self, container: Container) -> None:
+    async def refresh_catalog_for(self, container: Container) -> None:
         """Reads the catalog if the container's tags depend on it. Tags that differ from a replica's make Traefik drop the route."""
         if self._clashes is not None and any(key.startswith("traefik.") for key in container.config.labels or ()):
             await self._clashes.refresh()
@@ -227,7 +227,7 @@ class _Connection:
                 registered = {key for key, group in self._groups.items() if group.services}  # Podman may send no health events
                 due = (ids ^ self._groups.keys()) | self._unsure | registered
                 for container_id in due:
-                    self._look_at(container_id)
+                    self._schedule_inspection(container_id)
                 if self._awaited is None:
                     self._awaited = due
                     self._deliver()
@@ -265,7 +265,7 @@ class _Connection:
             event = msgspec.json.decode(line, type=Event)
         except (ValueError, msgspec.DecodeError, RecursionError):  # huge labels make a line too long; the ID comes before them
             if found := _FIELD_ID.search(line):
-                self._look_at(found[1].decode()).set()
+                self._schedule_inspection(found[1].decode()).set()
             return
         attributes = event.actor.attributes or {}
         container_id = attributes.get("container", event.actor.id) if event.type == "network" else event.actor.id
@@ -282,17 +282,17 @@ class _Connection:
         if event.action == "die":  # an inspection may wait until the engine has cleaned up
             self._died.add(container_id)
             self._note(container_id, None)
-        self._look_at(container_id).set()
+        self._schedule_inspection(container_id).set()
 
-    def _look_at(self, container_id: str) -> asyncio.Event:
+    def _schedule_inspection(self, container_id: str) -> asyncio.Event:
         if container_id not in self._named:
             self._named[container_id] = asyncio.Event()
             self._tasks.create_task(self._follow(container_id), name="containers: inspection")
         return self._named[container_id]
 
-    def _look_at_guests(self, container_id: str) -> None:
+    def _inspect_network_sharers(self, container_id: str) -> None:
         for guest_id in self._known.guests_of(container_id):
-            self._look_at(guest_id).set()
+            self._schedule_inspection(guest_id).set()
 
     async def _follow(self, container_id: str) -> None:
         named = self._named[container_id]
@@ -333,10 +333,10 @@ class _Connection:
                     around = await surroundings_of(container, self._engine)
                 before = self._known.containers.get(container_id)
                 if before is None or before.config != container.config:
-                    await self._known.look_up(container)
+                    await self._known.refresh_catalog_for(container)
                 self._known.keep(container_id, container, around)
                 if container != before:
-                    self._look_at_guests(container_id)
+                    self._inspect_network_sharers(container_id)
                 return self._group(container_id)
             why = f"status {response.status}"
         except TimeoutError:
@@ -360,7 +360,7 @@ class _Connection:
             self._known.put(container_id, group)
         if group is None:
             if container_id in self._known.containers:
-                self._look_at_guests(container_id)
+                self._inspect_network_sharers(container_id)
                 del self._known.containers[container_id], self._known.surroundings[container_id]
             self._signals.pop(container_id, None)
         if self._awaited and container_id in self._awaited:

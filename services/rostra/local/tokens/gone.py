@@ -22,7 +22,7 @@ from rostra.local.credentials import CredentialRules, OwnTokens
 from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 
 TROUBLE: Final = "token_gone"
-LOOK_S: Final = 10.0
+POLL_INTERVAL_S: Final = 10.0
 """The process watches the tokens that exist, so each scan queries a server only about the others."""
 MOST_NAMES: Final = 5
 
@@ -38,10 +38,10 @@ class GoneTokens:
     async def run(self) -> None:
         """Runs until it is cancelled."""
         while True:
-            await asyncio.sleep(LOOK_S)
-            await self.look()
+            await asyncio.sleep(POLL_INTERVAL_S)
+            await self.scan()
 
-    async def look(self) -> None:
+    async def scan(self) -> None:
         """Reports or clears the problem. If no server can check a token, the last result stays."""
         with suppress(RostraError):
             if lost := await self._at_risk() if self._callers.is_on else ():

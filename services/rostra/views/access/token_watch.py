@@ -40,7 +40,7 @@ MIN_TOKENS: Final = 1024
 """This many tokens are kept however long their policies are. Otherwise blocking queries could evict each other's tokens forever."""
 MAX_AS_TOPICS: Final = 4096
 """Maximum number of tokens that are kept with a server of version 0.2, where each counts as a topic of the stream."""
-MAX_LOOK_UPS: Final = 4096
+MAX_LOOKUPS: Final = 4096
 """Maximum number of tokens that are looked up concurrently. A further one is refused with ``Busy``."""
 MAX_BATCH: Final = 256
 """Maximum number of tokens that one message adds, and that it removes."""
@@ -282,8 +282,8 @@ class TokenWatch:
     def _begin(self, secret: str) -> _Token:
         token = self._tokens.get(secret)
         if token is None:
-            if len(self._asked) >= MAX_LOOK_UPS:
-                raise Busy(f"{MAX_LOOK_UPS} tokens are being looked up in this process")
+            if len(self._asked) >= MAX_LOOKUPS:
+                raise Busy(f"{MAX_LOOKUPS} tokens are being looked up in this process")
             token = self._tokens[secret] = _Token(next(self._numbers), secret)
             self._bytes += TOKEN_BYTES + len(secret)
             self._watch(token)

@@ -115,7 +115,7 @@ async def test_status_does_not_ask_to_replace_a_certificate_that_renews_itself()
                 return found
 
         ended = Lifetime("tls.internal_rpc.cert_file", "node.pem", "CN=client", utc_now() - timedelta(hours=1), renewed_after)
-        await ExpiryWatch(lambda: [ended], Gossip(), "gossip").look()
+        await ExpiryWatch(lambda: [ended], Gossip(), "gossip").check()
         member = Member("web", "10.0.0.1", 8301, found, MemberStatus.ALIVE, incarnation=1)
         return of_certificates(certificates([member], utc_now().timestamp()), sees_all=True).advice
 

@@ -66,7 +66,7 @@ class Port:
             "/test.Port/Wait": grpc.unary_unary_rpc_method_handler(self._wait),
             "/test.Port/Flood": grpc.unary_stream_rpc_method_handler(self._flood),
         }
-        check = MemberCheck(self._certificates, SERVER, self._ask, look_s=0.01)
+        check = MemberCheck(self._certificates, SERVER, self._ask, poll_interval_s=0.01)
         credentials = server_credentials(self._certificates, ask_clients=True)
         for part in (
             check,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.agent.node.roster import MAX_PROCESSES, SILENT_LOOKS, SPARE_LOOKS, UNCHECKED_LOOKS, Roster
+from rostra.agent.node.roster import MAX_PROCESSES, MAX_SILENT_TICKS, REDUNDANT_ENTRY_TICKS, UNCHECKED_AFTER_TICKS, Roster
 from rostra.common.model.processes import ProcessState
 from rostra.errors import Busy
 from rostra.v1.processes_pb2 import NodeProcess
@@ -25,7 +25,7 @@ def wait(roster: Roster, looks: int, *reporting: NodeProcess) -> None:
     for _ in range(looks):
         for each in (GOSSIP, *reporting):
             roster.report(each)
-        roster.look()
+        roster.tick()
 
 
 def test_a_process_that_stops_is_listed_only_if_it_was_the_last_of_its_role() -> None:
@@ -35,7 +35,7 @@ def test_a_process_that_stops_is_listed_only_if_it_was_the_last_of_its_role() ->
     roster.end("a", ProcessState.STOPPED, "")
     assert listed(roster) == {"dns-2": "running"}
     roster.end("b", ProcessState.STOPPED, "")
-    wait(roster, SPARE_LOOKS + 1)
+    wait(roster, REDUNDANT_ENTRY_TICKS + 1)
     assert listed(roster) == {"dns-2": "stopped"}
     roster.report(process("c", "dns"))
     assert listed(roster) == {"dns": "running"}
@@ -44,9 +44,9 @@ def test_a_process_that_stops_is_listed_only_if_it_was_the_last_of_its_role() ->
 def test_a_silent_process_is_listed_for_a_while_although_another_has_its_role() -> None:
     roster, other = Roster(GOSSIP, {}), process("b", "dns")
     roster.report(process("a", "dns"))
-    wait(roster, SILENT_LOOKS + 1, other)
+    wait(roster, MAX_SILENT_TICKS + 1, other)
     assert listed(roster) == {"dns": "down", "dns-2": "running"}
-    wait(roster, SPARE_LOOKS, other)
+    wait(roster, REDUNDANT_ENTRY_TICKS, other)
     assert listed(roster) == {"dns-2": "running"}
 
 
@@ -62,7 +62,7 @@ def test_a_restart_of_local_is_no_fault_but_one_that_never_gets_through_is() -> 
     roster = Roster(GOSSIP, {})
     roster.report(process("a", "local"))
     roster.end("a", ProcessState.DOWN, "")
-    wait(roster, UNCHECKED_LOOKS - 1, process("b", "local", has_started=False))
+    wait(roster, UNCHECKED_AFTER_TICKS - 1, process("b", "local", has_started=False))
     assert roster.lacking == []
     wait(roster, 1, process("b", "local", has_started=False))
     assert roster.lacking == ["local"]
@@ -72,14 +72,14 @@ def test_a_restart_of_local_is_no_fault_but_one_that_never_gets_through_is() -> 
 
 def test_a_node_that_never_had_a_local_role_lacks_none() -> None:
     roster = Roster(GOSSIP, {})
-    wait(roster, 2 * UNCHECKED_LOOKS)
+    wait(roster, 2 * UNCHECKED_AFTER_TICKS)
     assert roster.lacking == []
 
 
 def test_roles_that_do_not_start_again_are_lacking_and_stay_so_after_the_next_start() -> None:
     roster = Roster(GOSSIP, {"catalog": False, "local": False})
     assert (listed(roster), roster.lacking) == ({"catalog": "unknown", "local": "unknown"}, [])
-    wait(roster, UNCHECKED_LOOKS)
+    wait(roster, UNCHECKED_AFTER_TICKS)
     assert roster.lacking == Roster(GOSSIP, roster.to_expect).lacking == ["catalog", "local"]
 
 

@@ -51,7 +51,7 @@ class Watched:
         self.now += timedelta(**time)
         self._caplog.clear()
         with self._caplog.at_level(logging.WARNING, "rostra"):
-            await self.watch.look()
+            await self.watch.check()
         return [record.levelname for record in self._caplog.records]
 
 

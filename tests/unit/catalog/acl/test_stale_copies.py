@@ -8,7 +8,7 @@ import pytest
 from grpc import aio
 
 from rostra.catalog.acl.copy_age import FIRST_PROOF_S, FRESH_S, CopyAge
-from rostra.catalog.acl.replica import LOOK_S, TROUBLE
+from rostra.catalog.acl.replica import AGE_CHECK_INTERVAL_S, TROUBLE
 from rostra.common.model.access import Replication
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.status import error_from_rpc
@@ -60,7 +60,7 @@ async def test_every_server_reports_stale_copies_whatever_the_cause(cause) -> No
         await asyncio.sleep(1.0)
         CAUSES[cause](both)
         last = leader.role.replica.status.last_success_ns
-        await asyncio.sleep(FRESH_S + LOOK_S)
+        await asyncio.sleep(FRESH_S + AGE_CHECK_INTERVAL_S)
         assert leader.role.replica.status.last_success_ns == last
         assert all("east last confirmed them at" in trouble_of(server).details for server in both.west)
 
@@ -75,9 +75,9 @@ async def test_every_server_reports_stale_copies_whatever_the_cause(cause) -> No
 async def test_the_trouble_and_the_last_success_outlast_a_leader_and_a_restart() -> None:
     async with two_datacenters(east=1, west=2) as both:
         old, new = both.west
-        await asyncio.sleep(LOOK_S + 1.0)
+        await asyncio.sleep(AGE_CHECK_INTERVAL_S + 1.0)
         both.delete(COPYING)
-        await asyncio.sleep(FRESH_S + LOOK_S)
+        await asyncio.sleep(FRESH_S + AGE_CHECK_INTERVAL_S)
         assert "ACL not found" in trouble_of(new).details
         old.consensus.lead(2)
         both.west.reverse()
@@ -99,7 +99,7 @@ async def test_a_leader_of_version_0_4_tells_only_the_date(age_s, is_stale) -> N
     async with two_datacenters(east=1, west=2) as both:
         both.west[0].hang()
         replica = both.west[1].role.replica
-        await asyncio.sleep(FRESH_S + 2 * LOOK_S)
+        await asyncio.sleep(FRESH_S + 2 * AGE_CHECK_INTERVAL_S)
         replica._learn(Replication(last_success_ns=replica._clock_ns() - age_s * 10**9))
         replica._judge()
         assert bool(trouble_of(both.west[1])) is is_stale

@@ -29,7 +29,7 @@ FIRST = ClusterSecrets(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (
 
 @pytest.fixture
 async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    monkeypatch.setattr(keeper, "LOOK_S", 0.01)
+    monkeypatch.setattr(keeper, "POLL_INTERVAL_S", 0.01)
     monkeypatch.setattr(admissions, "TRY_AGAIN_S", 0.01)
     world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, cluster_secrets=lambda: FIRST))
     Servers(world, IDENTITY.name)

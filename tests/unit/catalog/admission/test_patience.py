@@ -12,7 +12,7 @@ RENEWAL_S = 1000
 
 
 def skips(patience, now, *followers, epoch=2, reported=1):
-    patience.look(epoch, followers, lambda name: reported, now)
+    patience.update(epoch, followers, lambda name: reported, now)
     return list(patience.skipped)
 
 

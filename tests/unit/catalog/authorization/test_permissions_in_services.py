@@ -13,7 +13,7 @@ from prometheus_client import REGISTRY
 
 from rostra.agent.tls.authority import make_authority
 from rostra.agent.tls.material import utc_now
-from rostra.catalog.selection.small import MAX_LISTED, MAX_LOOKED_AT, MAX_SHARED_BYTES
+from rostra.catalog.selection.small import MAX_LISTED, MAX_SCANNED_KEYS, MAX_SHARED_BYTES
 from rostra.common.model.access import AccessKind, AuthMethod, Policy, Token
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.consistency import Consistency
@@ -133,7 +133,7 @@ async def test_lists_in_one_call_are_bounded(world: World) -> None:
     large, long, *short = (await world.keys.find(wanted, Consistency.DEFAULT, [app] * len(wanted))).keys
     assert (large, long) == (None, None)
     assert {len(each.listed) for each in short} == {MAX_LISTED}
-    assert len(short) * MAX_LISTED <= MAX_LOOKED_AT
+    assert len(short) * MAX_LISTED <= MAX_SCANNED_KEYS
 
 
 async def test_an_older_server_leaves_lists_to_a_call_of_their_own(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,7 +24,7 @@ async def run_job(server: Server, times: int = 5) -> list[str]:
         for name in await server.after(5):
             (server.directory / name).rename(server.directory.parent / name)
             taken.append(name)
-        await server.schedule.look()
+        await server.schedule.poll()
     return taken
 
 
@@ -41,7 +41,7 @@ async def test_the_limit_also_holds_if_the_job_takes_the_directory(server):
     for is_replaced in (True, False):
         await server.after(5)
         shutil.rmtree(server.directory)
-        await server.schedule.look()
+        await server.schedule.poll()
         assert server.schedule.is_due() == is_replaced
     assert server.schedule.report.last_s == server.now
 
@@ -50,7 +50,7 @@ async def test_a_truncated_replacement_is_still_replaced(server):
     await run_job(server, times=1)
     (replacement,) = await server.after(5)
     os.truncate(server.directory / replacement, 10)
-    await server.schedule.look()
+    await server.schedule.poll()
     assert (await server.after(5))[-1] > replacement
 
 
@@ -59,6 +59,6 @@ async def test_an_unmount_is_still_noticed_after_the_replacement_was_moved(serve
     monkeypatch.setattr(os.path, "ismount", lambda path: str(path) in mounted | {"/"})
     await run_job(server)
     mounted.clear()
-    await server.schedule.look()
+    await server.schedule.poll()
     assert await server.after(5) == []
     assert server.schedule.report.is_failing

@@ -99,7 +99,7 @@ async def test_deleting_the_note_says_for_good_that_the_new_cluster_is_meant(ser
     await lose(server)
     await server.after(1)
     (server.directory / note(NEW)).unlink()
-    await server.schedule.look()
+    await server.schedule.poll()
     assert not told()
     restart(server)
     assert note(NEW) not in await server.after(HOUR)
@@ -120,16 +120,16 @@ async def test_a_place_that_fails_at_first_hides_no_lost_cluster(server, monkeyp
     with monkeypatch.context() as patch:
         patch.setattr(DirectoryDestination, method, refuse)
         assert len(await server.after(1)) == 2
-    await server.schedule.look()
+    await server.schedule.poll()
     assert lost in told()
     assert (server.directory / note(NEW)).exists()
 
 
 async def test_a_place_that_is_mounted_late_shows_the_lost_cluster(server):
     (own,) = await server.after(0)
-    await server.schedule.look()
+    await server.schedule.poll()
     (server.directory / own).rename(server.directory / backup(LOST, 1))
-    await server.schedule.look()
+    await server.schedule.poll()
     assert backup(LOST, 1) in told()
 
 
@@ -142,10 +142,10 @@ async def test_a_newest_backup_that_is_gone_is_saved_again(server, harm, restart
     if restarts:
         restart(server)
         await server.after(1)
-    await server.schedule.look()
+    await server.schedule.poll()
     assert not server.schedule.is_due()
     harm(server.directory / newest)
-    await server.schedule.look()
+    await server.schedule.poll()
     assert server.schedule.report.mark == OUTDATED
     assert (await server.after(1))[-1] > newest
     assert (server.schedule.report.mark, server.schedule.report.last_s) == ("", server.now)
@@ -158,7 +158,7 @@ async def test_nothing_is_saved_beneath_a_file_system_that_was_unmounted(server,
     server.directory.rename(tmp_path / "away")
     server.directory.mkdir()
     point = mounted.pop()
-    await server.schedule.look()
+    await server.schedule.poll()
     assert await server.after(1) == []
     assert (server.schedule.report.is_failing, server.schedule.report.last_s) == (True, None)
     (tmp_path / "away").replace(server.directory)
@@ -171,7 +171,7 @@ async def test_a_server_without_the_right_to_list_saves_only_once_more(server, m
     await server.after(0)
     monkeypatch.setattr(DirectoryDestination, "files", refuse)
     for _ in range(3):
-        await server.schedule.look()
+        await server.schedule.poll()
         assert len(await server.after(1)) == 2
 
 
@@ -183,7 +183,7 @@ async def test_a_place_that_hangs_is_failing(server, monkeypatch):
     monkeypatch.setattr(server.schedule, "_show", lambda report: (show(report), shown.set()))
     monkeypatch.setattr(schedule, "SILENT_S", 0)
     monkeypatch.setattr(DirectoryDestination, "files", lambda *_: responses.wait() and [])
-    look = asyncio.create_task(server.schedule.look())
+    look = asyncio.create_task(server.schedule.poll())
     try:
         async with asyncio.timeout(60):
             await shown.wait()

@@ -19,7 +19,7 @@ def overdue_at(
     for now in range(600):
         if not has_gossip(now):
             gossip_since = now + 1
-        elif absences.look(["a"] if absent(now) else [], now, has_leader=has_leader(now), gossip_for_s=now - gossip_since):
+        elif absences.tick(["a"] if absent(now) else [], now, has_leader=has_leader(now), gossip_for_s=now - gossip_since):
             return now
     return None
 
@@ -54,5 +54,5 @@ def test_a_gossip_that_was_away_has_ten_seconds_to_find_the_node(lost_at: int) -
 
 def test_the_time_in_which_this_process_stood_still_does_not_count() -> None:
     absences = Absences()
-    absences.look(["a"], 0.0, has_leader=True, gossip_for_s=60.0)
-    assert not absences.look(["a"], 1000.0, has_leader=True, gossip_for_s=1060.0)
+    absences.tick(["a"], 0.0, has_leader=True, gossip_for_s=60.0)
+    assert not absences.tick(["a"], 1000.0, has_leader=True, gossip_for_s=1060.0)

@@ -172,7 +172,7 @@ def test_a_new_address_is_followed_and_the_vote_stays() -> None:
 def test_a_node_that_raft_does_not_hear_may_have_another_store() -> None:
     change = decided([raft("1"), raft("2"), raft("3", contact_ms=LOST)], ALL)
     assert change is not None
-    assert (change.kind, change.member.node_id, change.member.store_id) == (ChangeKind.LOOK, "3", "")
+    assert (change.kind, change.member.node_id, change.member.store_id) == (ChangeKind.PROBE, "3", "")
 
 
 def test_the_old_store_of_a_node_goes_when_the_new_one_is_ready_to_vote_in_its_place() -> None:
@@ -196,7 +196,7 @@ def settle(members: list[RaftMember], running: str | None) -> list[tuple[str, bo
         if change is None:
             return list(stores.items())
         assert change.member.node_id == "3"
-        if change.kind is ChangeKind.LOOK:
+        if change.kind is ChangeKind.PROBE:
             stores.setdefault(running, False)
         elif change.kind is ChangeKind.PROMOTE:
             assert not any(stores.values()), "a node has one vote"
@@ -232,7 +232,7 @@ def test_a_failed_learner_stays_without_the_cleanup() -> None:
 def test_a_learner_that_is_only_silent_is_not_removed() -> None:
     change = decided([*THREE[:2], raft("3", contact_ms=LOST), raft("3", voter=False, store="second", contact_ms=LOST)], ALL)
     assert change is not None
-    assert change.kind is ChangeKind.LOOK
+    assert change.kind is ChangeKind.PROBE
 
 
 def test_a_store_that_has_not_answered_this_leader_replaces_no_other() -> None:
@@ -255,22 +255,22 @@ def test_a_server_that_leaves_is_not_taken_in_again_while_gossip_still_shows_it_
     departures = Departures()
     alive = {each.tags["id"]: each for each in ALL}
     with_all, without = Configuration(7, "cluster", THREE, "1"), Configuration(8, "cluster", THREE[:2], "1")
-    assert not departures.look(with_all, alive, NOW)
-    leaving = departures.look(without, alive, NOW + 1)
+    assert not departures.update(with_all, alive, NOW)
+    leaving = departures.update(without, alive, NOW + 1)
     assert set(leaving) == {"3"}
     assert decided(THREE[:2], ALL, leaving=leaving) is None
-    assert not departures.look(without, alive | {"3": server("3", MemberStatus.LEFT)}, NOW + 2)
-    assert not departures.look(without, alive, NOW + 3), "it has returned"
+    assert not departures.update(without, alive | {"3": server("3", MemberStatus.LEFT)}, NOW + 2)
+    assert not departures.update(without, alive, NOW + 3), "it has returned"
 
 
 def test_a_server_that_was_removed_by_hand_returns_after_a_minute() -> None:
     departures = Departures()
     alive = {each.tags["id"]: each for each in ALL}
-    departures.look(Configuration(7, "cluster", THREE, "1"), alive, NOW)
+    departures.update(Configuration(7, "cluster", THREE, "1"), alive, NOW)
     without = Configuration(8, "cluster", THREE[:2], "1")
-    assert set(departures.look(without, alive, NOW)) == {"3"}
-    assert set(departures.look(without, alive, NOW + 59)) == {"3"}
-    assert not departures.look(without, alive, NOW + 60)
+    assert set(departures.update(without, alive, NOW)) == {"3"}
+    assert set(departures.update(without, alive, NOW + 59)) == {"3"}
+    assert not departures.update(without, alive, NOW + 60)
 
 
 def dev(node_id: str) -> Member:

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from rostra.catalog.driver import handover as handover_module
 from rostra.catalog.driver.handover import REPORT_BYTES, Handover
 from rostra.consensus.service.attachment import DEFAULT_WINDOW_BYTES
-from rostra.consensus.service.stalls import LOOK_S
+from rostra.consensus.service.stalls import POLL_INTERVAL_S
 from tests.support.virtual_time import in_virtual_time, skip
 
 from ..conftest import stop
@@ -54,7 +54,7 @@ async def test_a_series_of_entries_shares_one_report_that_precedes_the_next_chec
         for _ in range(3):
             await attached.apply(then_s=0.03)
         assert attached.reports == [1]
-        await skip(LOOK_S / 2)
+        await skip(POLL_INTERVAL_S / 2)
         assert attached.reports == [1, 4]
 
 

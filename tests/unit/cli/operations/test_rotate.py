@@ -20,7 +20,7 @@ def status(step: int, *waiting: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.fixture(autouse=True)
 def _no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rotate, "LOOK_S", 0.0)
+    monkeypatch.setattr(rotate, "POLL_INTERVAL_S", 0.0)
 
 
 def test_the_progress_outlasts_an_election_and_says_what_an_older_client_needs(capsys: pytest.CaptureFixture[str]) -> None:

@@ -58,7 +58,7 @@ def test_a_private_key_is_not_sent():
     ],
 )
 def test_the_advice_to_save_by_hand_comes_only_if_the_servers_do_not(monkeypatch, capsys, last, said):
-    monkeypatch.setattr(rotate, "LOOK_S", 0.0)
+    monkeypatch.setattr(rotate, "POLL_INTERVAL_S", 0.0)
     is_saved = rotate.wait_for_backup(Agent(status(), last))
     printed = capsys.readouterr().out
     assert said in printed

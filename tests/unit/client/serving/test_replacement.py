@@ -45,7 +45,7 @@ class TwoWorkers(Agent):
 
 @pytest.fixture
 def agent(monkeypatch: pytest.MonkeyPatch) -> TwoWorkers:
-    monkeypatch.setattr(replacement, "LOOK_S", 0.001)
+    monkeypatch.setattr(replacement, "POLL_INTERVAL_S", 0.001)
     monkeypatch.setattr(replacement, "is_kept_by_gunicorn", lambda _: True)
     return TwoWorkers()
 

@@ -317,7 +317,7 @@ async def test_a_single_server_searches_only_while_gossip_responds() -> None:
             async for event in super().watch_members():
                 yield event
 
-    settings = ConsensusSettings(TIMING, expect=1, looks_first=True)
+    settings = ConsensusSettings(TIMING, expect=1, searches_first=True)
     role = ConsensusRole(Identity("n1", "n1", "dc1"), settings, LateGossip([]), PlainConnector(), random.Random(1))
     following = asyncio.create_task(role._servers.run())
     starting = asyncio.create_task(role._bootstrapper.start_alone())

@@ -264,7 +264,7 @@ async def test_a_sole_voter_with_a_full_disk_asks_a_catalog_that_attaches_later_
         consensus.propose_if_leader([b"waits for space"])
         await until(lambda: consensus.core.cannot_write and not consensus._woken and consensus._timer is None)
         attachment = consensus.state_machines.attach(cluster_id="", applied_index=end, applied_term=consensus.core.term, primary=True)
-        consensus.state_machines.look(0.0)
+        consensus.state_machines.update_stalls(0.0)
         assert await asyncio.wait_for(anext(attachment), 30) == SnapshotWanted(end)
 
 

@@ -234,7 +234,7 @@ async def test_with_the_log_in_etcd_the_office_goes_to_the_server_that_is_well(n
 def test_the_time_in_which_the_process_itself_stood_still_is_no_stall() -> None:
     seen = stalls.Stalls()
     for now in (0.0, 0.5, 60.0):
-        seen.look({stalls.SILENT_CATALOG: 1}, now)
+        seen.update({stalls.SILENT_CATALOG: 1}, now)
     assert (seen.stalled, seen.trouble) == (None, None)
 
 

@@ -167,7 +167,7 @@ async def test_the_least_recently_used_tokens_make_room(monkeypatch: pytest.Monk
 
 async def test_a_flood_of_unknown_tokens_is_bounded_and_displaces_none(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(token_watch, "MIN_TOKENS", 0)
-    monkeypatch.setattr(token_watch, "MAX_LOOK_UPS", 20)
+    monkeypatch.setattr(token_watch, "MAX_LOOKUPS", 20)
     monkeypatch.setattr(token_watch, "MAX_BYTES", 12_000)
     server = Server()
     await server.learn("known")

@@ -22,7 +22,7 @@ from rostra.gateway.http.request import Request, required_flag
 from rostra.gateway.http.response import VARY, HttpError, HttpResponse
 
 PEM_TYPE: Final = "application/pem-certificate-chain"
-LOOK_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 SERIAL_MASK: Final = 2**64 - 1
 """Go's client reads the serial number into 64 bits."""
 
@@ -50,7 +50,7 @@ class AuthorityEndpoints(Subject):
             with self._query_slots, contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(options.wait_s):
                     while options.index == (await read()).index:  # noqa: ASYNC110 (another process may write the files)
-                        await asyncio.sleep(LOOK_S)
+                        await asyncio.sleep(POLL_INTERVAL_S)
         found = await read()
         index = (b"X-Consul-Index", b"%d" % found.index)
         if as_pem:

@@ -35,7 +35,7 @@ from rostra.gateway.http.response import DONE, Header, HttpError, HttpResponse, 
 from rostra.gateway.reads.reads import JITTER_FRACTION, contact_headers
 from rostra.views.access.callers import present_caller
 
-LOOK_S: Final = 5.0
+POLL_INTERVAL_S: Final = 5.0
 """Interval at which a blocking query polls for changes. Coordinates of members change every second; Consul's servers collect these changes
 for the same time."""
 
@@ -172,24 +172,24 @@ class CoordinateEndpoints(Subject):
     async def _found(self, request: Request, name: str | None) -> tuple[int, list[NodeCoordinateRecord]]:
         """Returns the index and the records, once the index exceeds that of the request or the wait time has passed."""
         options, datacenter, clock = self._options(request), self._other(request), asyncio.get_running_loop().time
-        index, found = (await self._look(datacenter)).of(name)
+        index, found = (await self._poll(datacenter)).of(name)
         if options.index and index <= options.index:
             end = clock() + options.wait_s * (1 + random.random() * JITTER_FRACTION)
             with self._query_slots:
                 while index <= options.index and (left_s := end - clock()) > 0:
-                    await asyncio.sleep(min(left_s, LOOK_S))
+                    await asyncio.sleep(min(left_s, POLL_INTERVAL_S))
                     async with self._turns[datacenter]:  # the first query polls on behalf of all the others
-                        index, found = (await self._look(datacenter, LOOK_S / 2)).of(name)
+                        index, found = (await self._poll(datacenter, POLL_INTERVAL_S / 2)).of(name)
         if request.parameters.get("segment"):
             return index, []  # network segments are not supported
         return index, [_record(each, coordinate) for each, coordinate in found]
 
-    async def _look(self, datacenter: str, age_s: float = 0.0) -> Changes:
+    async def _poll(self, datacenter: str, age_s: float = 0.0) -> Changes:
         """Returns the coordinates of a datacenter, at most ``age_s`` old."""
         loop = asyncio.get_running_loop()
         cache_key = datacenter, TOKEN.get() if datacenter else await self._nodes.scope()
         changes = self._changes.get(cache_key)
-        if changes is None or loop.time() - changes.looked_at >= age_s:
+        if changes is None or loop.time() - changes.polled_at >= age_s:
             try:
                 coordinates = await (self._backends.datacenters.coordinates(datacenter) if datacenter else self._nodes())
             except NoPath as error:

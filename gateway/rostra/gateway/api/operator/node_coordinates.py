@@ -90,14 +90,14 @@ class Changes:
 
     def __init__(self) -> None:
         self.coordinates: Mapping[str, Coordinate] = {}
-        self.looked_at = -math.inf
+        self.polled_at = -math.inf
         self._changed: dict[str, int] = {}
         self._index = 1
         """Index of the last change of any coordinate, removals included."""
 
     def take(self, coordinates: Mapping[str, Coordinate], now: float, time_s: float) -> None:
         """Replaces the coordinates with the current ones. ``now`` is the event loop's time, and ``time_s`` the wall-clock time."""
-        self.looked_at = now
+        self.polled_at = now
         if coordinates == self.coordinates and self._index > 1:
             return
         self._index = index = max(self._index + 1, int(time_s))

@@ -63,7 +63,7 @@ class Entrance:
             async with asyncio.timeout(seconds):
                 await self._pool.changed.wait()
 
-    def look(self, *, is_inside: bool) -> None:
+    def update(self, *, is_inside: bool) -> None:
         """Updates ``stranger`` and ``awaited``. A server that does not respond may be partitioned, and one that is still joining may be
         slow, so neither counts as a server of another cluster."""
         now, others, responses = asyncio.get_running_loop().time(), self._contacts.others, self._contacts.responses

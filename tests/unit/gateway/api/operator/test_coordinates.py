@@ -67,7 +67,7 @@ async def test_what_is_no_coordinate_is_refused_and_changes_nothing(world: World
 
 @pytest.mark.parametrize("path", ["/v1/coordinate/nodes", "/v1/coordinate/node/n1"])
 async def test_a_watcher_waits_until_something_moves(world: World, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(coordinates, "LOOK_S", 0.01)
+    monkeypatch.setattr(coordinates, "POLL_INTERVAL_S", 0.01)
     world.gossip.coordinates = {"n1": at(0.0), "n2": at(0.0)}
     first = await world.get(path)
     same = await world.get(f"{path}?index={first.index}&wait=50ms")
@@ -86,7 +86,7 @@ async def test_a_watcher_waits_until_something_moves(world: World, path: str, mo
 
 
 async def test_a_silent_datacenter_does_not_delay_local_watchers(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(coordinates, "LOOK_S", 0.01)
+    monkeypatch.setattr(coordinates, "POLL_INTERVAL_S", 0.01)
     is_asked, responds = asyncio.Event(), asyncio.Event()
 
     async def silent(datacenter: str) -> dict[str, Coordinate]:
