@@ -168,7 +168,7 @@ class Delays:
         for _ in range(round(15 / period_s)):
             for link in links:
                 link.delay_s = 1.5
-            applied.index, applied.is_in_doubt = 0, True
+            applied.index, applied.is_unconfirmed = 0, True
             await asyncio.sleep(0.97 * period_s)
             applied.advance(self.leader.role.driver.state.applied_index)
             await asyncio.sleep(0.03 * period_s)

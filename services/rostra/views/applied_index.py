@@ -16,7 +16,7 @@ class AppliedIndex:
 
     def __init__(self) -> None:
         self.index = 0
-        self.is_in_doubt = False
+        self.is_unconfirmed = False
         """Whether ``index`` may belong to a log that was replaced. While it is set, new waits last until the next ``advance``."""
         self._order = itertools.count()
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
@@ -28,7 +28,7 @@ class AppliedIndex:
 
     def advance(self, index: int) -> None:
         """Sets the applied index and wakes the tasks that wait for it. A state machine publishes its changes before this call."""
-        self.index, self.is_in_doubt = index, False
+        self.index, self.is_unconfirmed = index, False
         while self._waiting and self._waiting[0][0] <= index:
             future = heapq.heappop(self._waiting)[2]
             if future.cancelled():
@@ -43,7 +43,7 @@ class AppliedIndex:
 
     async def wait_for(self, index: int) -> None:
         """Waits until everything up to ``index`` is applied."""
-        if self.index < index or self.is_in_doubt:
+        if self.index < index or self.is_unconfirmed:
             future = asyncio.get_running_loop().create_future()
             heapq.heappush(self._waiting, (index, next(self._order), future))
             try:

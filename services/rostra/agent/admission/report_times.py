@@ -15,7 +15,7 @@ SHORTEST_PAUSE_S: Final = 0.5
 LONGEST_PAUSE_S: Final = 15.0
 SEARCH_PAUSE_S: Final = 4.0
 """The longest pause of a client that has lost all servers. A large cluster raises it."""
-LONGEST_DOUBT_S: Final = 60.0
+MAX_TAG_DELAY_S: Final = 60.0
 REPORTS_PER_S: Final = 100
 """The capacity of one admission port. Clients spread their reports so that their total stays near this rate."""
 JOINING_CLIENTS: Final = 30
@@ -39,7 +39,7 @@ class ReportTimes:
         self._pause_s = SHORTEST_PAUSE_S
         self._news_at: float | None = None
         """When the report that a gossip tag has triggered is due, or None."""
-        self._doubt_s = 0.0
+        self._tag_delay_s = 0.0
         """The extra delay before reacting to a gossip tag. Tags can be forged, so each needless report that a tag causes doubles it."""
 
     def see_living(self, names: Set[str], now: float) -> None:
@@ -68,7 +68,7 @@ class ReportTimes:
         if not has_news:
             self._news_at = None
         elif self._news_at is None:
-            self._news_at = now + self._doubt_s + self._spread_s()
+            self._news_at = now + self._tag_delay_s + self._spread_s()
         is_wanted = self.is_owed or has_need or (self._news_at is not None and now >= self._news_at)
         if not is_wanted:
             self._pause_s = SHORTEST_PAUSE_S
@@ -78,10 +78,10 @@ class ReportTimes:
         """Records a successful report. If the response had a new epoch (``has_learned``), another report is due immediately to confirm
         it."""
         if has_learned:
-            self._doubt_s, self._pause_s, self._not_before = 0.0, SHORTEST_PAUSE_S, now
+            self._tag_delay_s, self._pause_s, self._not_before = 0.0, SHORTEST_PAUSE_S, now
         else:
             if self._news_at is not None and not self.is_owed:
-                self._doubt_s = min(2 * self._doubt_s + 1, LONGEST_DOUBT_S)
+                self._tag_delay_s = min(2 * self._tag_delay_s + 1, MAX_TAG_DELAY_S)
             self._pause(now)
         self.is_owed, self._news_at = has_learned, None
 

@@ -187,8 +187,8 @@ def may_start_without_gossip(waited_s: float, wrong_for_s: float | None, *, was_
     ``wrong_for_s`` is None if the name in ``-gossip`` has never led to an unexpected node. ``was_refused`` is true if another process had
     this one's sole role.
     """
-    is_in_doubt = wrong_for_s is not None and wrong_for_s < 2 * STALE_NAME_S
-    return waited_s >= WAIT_S and not is_in_doubt and not was_refused
+    is_name_suspect = wrong_for_s is not None and wrong_for_s < 2 * STALE_NAME_S
+    return waited_s >= WAIT_S and not is_name_suspect and not was_refused
 
 
 def lacks_token(setup: Setup, last: NodeFacts | None, stored_slots: Collection[str]) -> bool:

@@ -107,7 +107,7 @@ class BackupSchedule:
         self._pause_ends_at = 0.0
         self._store = parts.driver.state.store
         """The store as last seen. A restore replaces the catalog's store object, which is how it is detected."""
-        self._doubts_files = False
+        self._distrusts_files = False
         """Whether there was a restore, or a file went missing, since the first listing. If so, not even an unencrypted file is known to be
         current."""
         self._newest: Stored | None = None
@@ -172,7 +172,7 @@ class BackupSchedule:
         try:
             if self._prefix != (prefix := self._own_prefix()):
                 self._prefix, self._regular_s, self._saved = prefix, None, None
-                self._store, self._doubts_files = self._parts.driver.state.store, False
+                self._store, self._distrusts_files = self._parts.driver.state.store, False
                 self._newest, self._first_s, self._is_destination_checked = None, math.inf, False
                 self._replaced_s = None
                 self._show(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
@@ -243,7 +243,7 @@ class BackupSchedule:
     def _miss_newest(self, reason: str) -> None:
         if self._newest is not None:
             log.error("the newest backup is gone: saving another", extra={"to": self._to, "file": self._newest.name, "reason": reason})
-            self._newest, self._saved, self._doubts_files = None, None, True
+            self._newest, self._saved, self._distrusts_files = None, None, True
 
     async def _judge_past(self, listed: list[Stored], stored: list[Stored]) -> None:
         """Writes or deletes the note file about a lost cluster, and reports or clears the problem that ``rostra status`` shows.
@@ -286,7 +286,7 @@ class BackupSchedule:
         A change that has been undone still counts, because another server may have saved it.
         """
         if self._store is not (store := self._parts.driver.state.store):
-            self._store, self._doubts_files, self._saved = store, True, None
+            self._store, self._distrusts_files, self._saved = store, True, None
         if self._saved != self._content():
             self._saved = None
             self._show(self.report._replace(mark=OUTDATED))
@@ -314,9 +314,9 @@ class BackupSchedule:
         past = [each for each in files if each.time_s <= self._clock()]
         self._regular_s = regular(past, self.report.interval_s)[0].time_s if past else None
         self._show(self.report._replace(last_s=past[0].time_s if past else None))
-        if self._newest is None and past and not self._doubts_files:
+        if self._newest is None and past and not self._distrusts_files:
             self._newest = files[0]
-        if past and not self._doubts_files and self._content() == _Content() and not files[0].name.endswith(SEALED_ENDING):
+        if past and not self._distrusts_files and self._content() == _Content() and not files[0].name.endswith(SEALED_ENDING):
             self._note_saved(_Content())
 
     def _cluster_prefix(self) -> str:

@@ -123,7 +123,7 @@ class ReadRounds:
             return NO_CONSENSUS
         if self._disk_problem:
             return self._disk_problem
-        if self._knows_leader() and (self._applied.index < self._read_index or self._applied.is_in_doubt):
+        if self._knows_leader() and (self._applied.index < self._read_index or self._applied.is_unconfirmed):
             return catching_up(self._applied.index, self._read_index)
         return ""
 
@@ -142,7 +142,7 @@ class ReadRounds:
         if consistency not in self._batches:
             return 0
         if consistency is Consistency.DEFAULT and (mark := self._read_hint(self.consensus_process)):
-            return 0 if self._applied.is_in_doubt else mark[1]
+            return 0 if self._applied.is_unconfirmed else mark[1]
         return self._consensus.read_index_at_once(consistency)
 
     async def run(self) -> None:

@@ -40,20 +40,20 @@ class OlderWatchers:
         """Returns the cluster ID to report to the sender of this Hello."""
         return self._driver.cluster_id + self._suffixes.get(_agent(hello), "")
 
-    def doubts(self, hello: common_pb2.Hello, topic: Topic, index: int) -> bool:
+    def is_view_ahead(self, hello: common_pb2.Hello, topic: Topic, index: int) -> bool:
         """Whether an agent's view has a later index than this server's topic. Either the log was rolled back, or this server lags."""
         recorded = ACCESS_TOPIC if topic.kind is TopicKind.ACCESS else normalized(topic)
         return hello.role in HUB_ROLES and index > self._driver.state.topics.of(recorded)
 
     async def is_misled(self, hello: common_pb2.Hello, topic: Topic, index: int) -> bool:
         """Catches up with the leader, and returns whether the view comes from a different log. If so, assigns the agent a new suffix."""
-        while self.doubts(hello, topic, index):
+        while self.is_view_ahead(hello, topic, index):
             try:
                 await self._reads.wait_until_fresh(Consistency.DEFAULT)
                 break
             except RostraError:
                 await asyncio.sleep(ASK_AGAIN_S)
-        if not self.doubts(hello, topic, index):
+        if not self.is_view_ahead(hello, topic, index):
             return False
         suffix = f"+{self._driver.state.position.stamp}"
         if self._suffixes.pop(_agent(hello), "") != suffix:

@@ -422,8 +422,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.session.refuse(request.subscription, error)
             return
         resume_index = request.resume_index if request.resume_cluster_id == watch.cluster_id else 0
-        if watch.position is None and watch.doubts < MAX_BARRIERS and self._older.doubts(watch.hello, topic, resume_index):
-            watch.doubts += 1
+        if watch.position is None and watch.rollback_checks < MAX_BARRIERS and self._older.is_view_ahead(watch.hello, topic, resume_index):
+            watch.rollback_checks += 1
             stream_tasks.start(self._end_if_misled(watch, topic, resume_index), "catalog: view of an older agent")
         caller = self._access.caller_now(secret)
         if caller is None:

@@ -40,7 +40,7 @@ class Watcher:
         """The cluster ID that was sent to the watcher."""
         self.position: LogPosition | None = None
         """The last log position that the watcher knows. None for an older agent, which sends no position."""
-        self.doubts = 0
+        self.rollback_checks = 0
         """The number of an older agent's views that were compared with the leader's state, to detect a rollback of the log."""
         self.changed = asyncio.Event()
         """Wakes the task that sends on the stream."""

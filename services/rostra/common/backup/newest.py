@@ -134,8 +134,8 @@ def _check_unread(chosen: Candidate, unread: Sequence[Candidate], own: Sequence[
     known_s = max((each.time_s for each in own if each.meta is not None and each.time_s <= now_s), default=0)
     notes = []
     for each in sorted(unread, key=lambda file: -file.time_s):
-        is_in_doubt = not each.cluster and (each.time_s == known_s or (each.is_sealed and not has_key))
-        if each.time_s > known_s or is_in_doubt:
+        is_ambiguous = not each.cluster and (each.time_s == known_s or (each.is_sealed and not has_key))
+        if each.time_s > known_s or is_ambiguous:
             raise ValueError(
                 f"{_may_be_newest(each)}. The newest one that can be read is shown below; specify it to use it:{_table([chosen])}"
             )

@@ -1112,7 +1112,7 @@ class Core:
             self._round = round_
             self._send_times.sent(round_, now)
         if self._heartbeat_due:
-            self._doubt_who_was_asked()
+            self._demote_silent_read_peers()
             self._heartbeat_due = False
             self._heartbeat_at = now + min(self.timing.heartbeat_interval_s, self._grants.renewal_s)
             self._ask_all_at = math.inf
@@ -1166,7 +1166,7 @@ class Core:
         count = majority(len(voters)) - (self.id in voters)
         return others[:count] + [peer for peer in others[count:] if self._grants.of(peer) is not None]
 
-    def _doubt_who_was_asked(self) -> None:
+    def _demote_silent_read_peers(self) -> None:
         """Makes each peer that did not respond to the last read round the last choice for the next one. Called when all peers get a
         heartbeat."""
         for peer in self._asked:

@@ -47,7 +47,7 @@ class Login:
         if failure := await asyncio.shield(self._begin(member)):
             raise Failure(str(failure), failure.finding)
 
-    def doubt(self, member: Member) -> None:
+    def renew_if_suspect(self, member: Member) -> None:
         """Logs in again in the background after a call got no response, because the token may be the cause.
 
         A token contains an index of etcd's own log, and etcd blocks a call until it has applied that index. After a restore from a backup

@@ -170,7 +170,7 @@ class Members:
                 done, running = await asyncio.wait(running, timeout=min(move_on_s, left_s), return_when=asyncio.FIRST_COMPLETED)
                 if not done:
                     self._leave(member, "no answer")
-                    self._login.doubt(self._members[self._current])
+                    self._login.renew_if_suspect(self._members[self._current])
                 if answered := [task for task in done if task.exception() is None]:  # asyncio logs exceptions that were never retrieved
                     return answered[0].result()
                 found = [_failure(task) for task in done]

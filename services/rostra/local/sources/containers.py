@@ -32,7 +32,7 @@ from rostra.local.sources.container_reach import closed_instances, has_address, 
 from rostra.local.sources.container_references import defined_by, left_to_docker, needed_by
 from rostra.local.sources.container_responses import ALIVE, Container, Event, Surroundings
 from rostra.local.sources.container_surroundings import surroundings_of
-from rostra.local.sources.feed import Group, Receiver, doubted
+from rostra.local.sources.feed import Group, Receiver, with_unknown_status
 
 LIST_S: Final = 30.0
 """Interval of the lists, and the time that the engine has for one."""
@@ -344,7 +344,7 @@ class _Connection:
         except (ValueError, msgspec.DecodeError, RecursionError) as error:
             why = str(error)
         self._unsure.add(container_id)
-        group = doubted(self._last(container_id), f"The engine cannot inspect the container: {why}.")
+        group = with_unknown_status(self._last(container_id), f"The engine cannot inspect the container: {why}.")
         return replace(group, problem=f"the engine cannot inspect it: {why}")
 
     def _group(self, container_id: str) -> Group:

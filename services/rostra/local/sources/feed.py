@@ -168,8 +168,8 @@ class Feed:
         """Applies what differs from the last list. Returns False if something needs another try."""
         has_list, wanted = self._wanted is not None, self._wanted or {}
         if is_overdue:
-            doubt = f"The status is not known. {self._silence}"
-            wanted = {name: doubted(group, doubt) for name, group in wanted.items()}
+            output = f"The status is not known. {self._silence}"
+            wanted = {name: with_unknown_status(group, output) for name, group in wanted.items()}
         gone = [Group(name) for name in self._applied if name not in wanted]
         changed = [group for name, group in wanted.items() if (old := self._applied.get(name)) is not group and old != group]
         blocked = set(self._blocked)
@@ -252,7 +252,7 @@ def printable(text: str) -> str:
     return shown if len(shown) <= MAX_TEXT else f"{shown[:MAX_TEXT]}..."
 
 
-def doubted(group: Group, output: str) -> Group:
+def with_unknown_status(group: Group, output: str) -> Group:
     """Turns each stated check that passes into a warning. A critical one stays critical."""
 
     def turned(check: Check) -> Check:

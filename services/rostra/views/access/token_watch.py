@@ -82,7 +82,7 @@ class _Token:
         "expiration_ns",
         "history",
         "index",
-        "is_doubted",
+        "is_unconfirmed",
         "number",
         "secret",
         "shared",
@@ -105,13 +105,13 @@ class _Token:
         """The number of the stream on which the server has responded; 0 while a response is awaited."""
         self.askers = 0
         """The number of lookups that wait for this token."""
-        self.is_doubted = False
+        self.is_unconfirmed = False
         """Whether the response may be outdated, and counts only after a barrier."""
         self.error: RostraError | None = None
 
     @property
     def is_known(self) -> bool:
-        return self.shared is not None and not self.is_doubted
+        return self.shared is not None and not self.is_unconfirmed
 
 
 class TokenWatch:
@@ -259,7 +259,7 @@ class TokenWatch:
         # In report mode, an unknown token gets grants with the accessor ID of the anonymous one.
         is_stranger = state.accessor_id == ANONYMOUS_TOKEN and token.secret not in ("", ANONYMOUS_SECRET)
         may_be_gone = bool(self._history.awaited) and index < self._removed_at
-        token.is_doubted = is_older or (not was_known and (is_stranger or may_be_gone))
+        token.is_unconfirmed = is_older or (not was_known and (is_stranger or may_be_gone))
 
     def _set(self, token: _Token, state: TokenState) -> None:
         old = token.shared
@@ -336,7 +336,7 @@ class TokenWatch:
             before = (token.number, token.stream)
             await asyncio.shield(self._driver.barrier(Consistency.DEFAULT))
             if token.error is None and self._stream and before == (token.number, token.stream) == (token.number, self._stream):
-                token.is_doubted = False
+                token.is_unconfirmed = False
                 return
             await self._answer(token)
 

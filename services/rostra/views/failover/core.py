@@ -48,7 +48,7 @@ class State(enum.Enum):
     """It has no server, and makes attempts."""
     STAYING = enum.auto()
     """It has a server that it does not suspect. The only possible attempt is one to rebalance."""
-    DOUBTING = enum.auto()
+    SUSPECTING = enum.auto()
     """It suspects that its server is silent, behind or late. It keeps that server, and makes attempts."""
 
 
@@ -126,7 +126,7 @@ class Failover:
         """When ``server`` becomes suspect because its reports show a fault. None while they show none."""
         self._active_at = -math.inf
         """When the hub last ceased to be idle. A report was due then."""
-        self._doubted_at = -math.inf
+        self._suspected_at = -math.inf
         """The last step in which the hub was searching or suspecting. Pauses and timeouts become short again some time after it."""
         self._pause_until = -math.inf
         """No attempt starts before this time, because a stream has broken."""
@@ -186,12 +186,12 @@ class Failover:
         # has already done for it.
         for address in self.attempts.keys() - addresses:
             self._drop(address, now)
-        next_at, reason = self._doubt(now, demand) if self.server else (now, self.reason)
+        next_at, reason = self._next_suspicion(now, demand) if self.server else (now, self.reason)
         if now < next_at:
             self._stay(now, addresses, population, demand)
         else:
-            self.state = State.DOUBTING if self.server else State.SEARCHING
-            self.reason, self._doubted_at = reason, now
+            self.state = State.SUSPECTING if self.server else State.SEARCHING
+            self.reason, self._suspected_at = reason, now
             next_at = self._race(now, addresses, demand)
         if all(address == self.server for address in addresses):
             self.is_exhausted = True
@@ -240,7 +240,7 @@ class Failover:
         announced = self.heard_at + self._interval_s()
         return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
 
-    def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
+    def _next_suspicion(self, now: float, demand: Demand) -> tuple[float, Reason]:
         """Returns when the server becomes suspect unless it recovers, and why. Once the server is silent, that reason takes precedence."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
         silent_at += self._silence_s(demand) + self._spread_s(demand)
@@ -258,18 +258,18 @@ class Failover:
     def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
         """Takes a step while the server is not suspected. The only possible attempt is one to rebalance."""
         dropped: Mapping[str, Attempt] = {}
-        if self.attempts and self.state is State.DOUBTING:  # the server was slow, not dead
+        if self.attempts and self.state is State.SUSPECTING:  # the server was slow, not dead
             dropped, self.attempts = self.attempts, {}
             self._back_off()
         self.state = State.STAYING
         if self._behind_at is not None:
             return
-        if now > self._doubted_at + REPORT_S:
+        if now > self._suspected_at + REPORT_S:
             self._retry.reset()
         self._tried.clear()
         self.is_exhausted = False
         self._round_ended_at = -math.inf
-        if now > self._doubted_at + MAX_BACKOFF * self._longest_s:
+        if now > self._suspected_at + MAX_BACKOFF * self._longest_s:
             self._backoff = 1
         if (attempt := self.attempts.get(self._chosen)) is None:
             self._chosen = self._wanted(now, addresses, population, demand)
@@ -335,7 +335,7 @@ class Failover:
             self._drop(self.server, now)
         is_fresh = self.attempts[address].is_fresh
         self.is_exhausted &= not is_fresh
-        self.state, self.server = State.STAYING if is_fresh else State.DOUBTING, address
+        self.state, self.server = State.STAYING if is_fresh else State.SUSPECTING, address
         self.attempts = {}
         self.is_lost = False
         self.heard_at = self.moved_at = now

@@ -66,13 +66,13 @@ class HomeFailover(Failover):
     def _rank(self, address: str) -> bytes:
         return b"" if address == self._home else super()._rank(address)
 
-    def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
+    def _next_suspicion(self, now: float, demand: Demand) -> tuple[float, Reason]:
         """Returns when the server becomes suspect, and the most severe reason that applies, because all three reasons have the same
         timeout."""
-        doubt_at, reason = super()._doubt(now, demand)
+        suspect_at, reason = super()._next_suspicion(now, demand)
         if self.is_lost:
-            return doubt_at, Reason.SILENT
-        return doubt_at, reason if self._behind_at is None else max(reason, Reason.BEHIND)
+            return suspect_at, Reason.SILENT
+        return suspect_at, reason if self._behind_at is None else max(reason, Reason.BEHIND)
 
     def _wanted(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
         """Returns ``home`` if it is time to try it again. The pause is longer after a late response, because no report shows when that

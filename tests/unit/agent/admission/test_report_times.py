@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from rostra.agent.admission.report_times import LONGEST_DOUBT_S, REPORTS_PER_S, ReportTimes
+from rostra.agent.admission.report_times import MAX_TAG_DELAY_S, REPORTS_PER_S, ReportTimes
 
 
 def rested(members: int = 3, seed: int = 1) -> ReportTimes:
@@ -41,7 +41,7 @@ def test_new_secrets_are_confirmed_at_once() -> None:
 
 
 def test_a_forged_tag_causes_one_report_a_minute() -> None:
-    assert 50 < len(reports(rested(), 3600, has_news=True)) < 3600 / LONGEST_DOUBT_S + 8
+    assert 50 < len(reports(rested(), 3600, has_news=True)) < 3600 / MAX_TAG_DELAY_S + 8
 
 
 @pytest.mark.ci

@@ -81,7 +81,7 @@ async def test_an_outage_of_the_leader_does_not_count(outage_s: int) -> None:
         await world.register("a", ttl())
         await asyncio.sleep(13)
         applied = world.role.driver.applied
-        applied.index, applied.is_in_doubt = 0, True
+        applied.index, applied.is_unconfirmed = 0, True
         await asyncio.sleep(outage_s)
         applied.advance(world.role.driver.state.applied_index)
         await asyncio.sleep(1)

@@ -158,7 +158,7 @@ async def test_a_time_in_which_the_leader_could_not_renew_does_not_count(
         with stopped_clock() as move:
             move(outage_s)
     else:
-        near.role.driver.applied.index, near.role.driver.applied.is_in_doubt = 0, True
+        near.role.driver.applied.index, near.role.driver.applied.is_unconfirmed = 0, True
         await pass_time(outage_s)
         near.role.driver.applied.advance(near.role.driver.state.applied_index)
     await pass_time(1)

@@ -83,7 +83,7 @@ def test_the_state_names_what_the_hub_does() -> None:
     for event in (agent.ask_in_vain, agent.next_attempt_s, lambda: agent.answer(FRESH), agent.lose):
         event()
         states.append(agent.failover.state)
-    assert states == [State.STAYING, State.STAYING, State.DOUBTING, State.STAYING, State.SEARCHING]
+    assert states == [State.STAYING, State.STAYING, State.SUSPECTING, State.STAYING, State.SEARCHING]
 
 
 @pytest.mark.ci
