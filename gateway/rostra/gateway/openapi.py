@@ -185,8 +185,8 @@ def _responses(route: Route) -> dict[str, Any]:
     if (route.body is not None or route.body_type) and not route.streams_body:
         refusals |= LARGE_BODY
     found = {status: {"description": text, "content": {TEXT_TYPE: {"schema": {"type": "string"}}}} for status, text in refusals.items()}
-    media_types = (*route.media_types, TEXT_TYPE) if route.verdicts else route.media_types
-    for status, text in {200: "Success.", **route.verdicts}.items():
+    media_types = (*route.media_types, TEXT_TYPE) if route.result_statuses else route.media_types
+    for status, text in {200: "Success.", **route.result_statuses}.items():
         found[status] = {"description": text, "content": {media_type: {"schema": {}} for media_type in media_types}}
     return {str(status): found[status] for status in sorted(found)}
 

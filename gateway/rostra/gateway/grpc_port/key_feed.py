@@ -28,7 +28,7 @@ MESSAGE_BYTES: Final = 100
 """Estimated memory overhead of one message."""
 MAX_FETCHES: Final = 32
 """Maximum concurrent calls for missed changes. They count against the limit of forwarded streams."""
-MAX_VERDICTS: Final = 64
+MAX_RESUME_RESULTS: Final = 64
 
 ResumeAtCatalog = Callable[[WatchPosition], AsyncGenerator[WatchKeysResponse, None]]
 """Resumes the watch at the catalog, with progress messages."""
@@ -109,7 +109,7 @@ class KeyFeed:
         self._fetching = asyncio.Lock()
         self._lost_index = -1
         """The catalog cannot resume after this index, or a lower one."""
-        self._verdicts: dict[tuple[str, int, int], bool] = {}
+        self._resume_results: dict[tuple[str, int, int], bool] = {}
         """The catalog's results for ``can_resume``, by history, index and stamp."""
         self._restart()
         subscription.pins += 1  # also while all watchers are busy sending
@@ -145,13 +145,13 @@ class KeyFeed:
             return True
         cache_key = (self.history, position.index, position.stamp)
         async with self._fetching, self._feeds.fetches:
-            if cache_key not in self._verdicts:
+            if cache_key not in self._resume_results:
                 async with aclosing(resume(position)) as messages:
                     first = await anext(messages, None)
-                if len(self._verdicts) >= MAX_VERDICTS:
-                    self._verdicts.clear()
-                self._verdicts[cache_key] = first is not None and not first.present
-            return self._verdicts[cache_key]
+                if len(self._resume_results) >= MAX_RESUME_RESULTS:
+                    self._resume_results.clear()
+                self._resume_results[cache_key] = first is not None and not first.present
+            return self._resume_results[cache_key]
 
     def mark_up_to_date(self, watcher: object) -> None:
         self._up_to_date.add(watcher)

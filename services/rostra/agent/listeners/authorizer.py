@@ -100,7 +100,7 @@ class ListenerAuthorizer:
         name = self._process.identity.name if right.resource is Resource.AGENT else ""
         check = AuthorizationCheck(right.resource, right.level, name, is_prefix=right.resource is Resource.NODE)
         try:
-            accessor_id, verdicts = await ask_catalog(self._process, lambda channel: AccessClient(channel).explain([check]))
+            accessor_id, decisions = await ask_catalog(self._process, lambda channel: AccessClient(channel).explain([check]))
         except Unsupported:
             if self.is_on:
                 raise PermissionDenied(OFF_THERE) from None
@@ -109,7 +109,7 @@ class ListenerAuthorizer:
             if self.is_on:
                 raise
             return  # a node without access control must be able to join its first server
-        if not any(verdict.allowed for verdict in verdicts):
+        if not any(decision.allowed for decision in decisions):
             lacking = f"{right.resource}:{right.level.word}"
             raise PermissionDenied(f"Permission denied: token with AccessorID '{accessor_id}' lacks permission '{lacking}'")
 

@@ -60,8 +60,8 @@ class CatalogJudge:
             return
         resource, level = operation.right
         try:
-            _, (verdict,) = await AccessClient(channel).explain([AuthorizationCheck(resource, level)])
+            _, (decision,) = await AccessClient(channel).explain([AuthorizationCheck(resource, level)])
         except Unsupported:
             return
-        if not verdict.allowed:
+        if not decision.allowed:
             raise PermissionDenied(f"Permission denied: the token lacks permission '{resource}:{level.word}'")

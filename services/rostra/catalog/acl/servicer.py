@@ -42,7 +42,7 @@ from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
 from rostra.common.access.authorization_checks import check_number
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
-from rostra.common.access.proto import authorization_check_from_proto, verdict_to_proto
+from rostra.common.access.proto import authorization_check_from_proto, decision_to_proto
 from rostra.common.model.access import (
     ANONYMOUS_TOKEN,
     READ_ONLY_POLICY,
@@ -342,8 +342,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             caller.require(Resource.ACL, Level.READ)
         if request.token:
             caller = await self._access.caller(request.token if other is None else other.secret_id)
-        verdicts = [verdict_to_proto(check.ask(caller.permissions)) for check in checks]
-        return acl_pb2.ExplainAclResponse(decisions=verdicts, accessor_id=caller.accessor_id)
+        decisions = [decision_to_proto(check.ask(caller.permissions)) for check in checks]
+        return acl_pb2.ExplainAclResponse(decisions=decisions, accessor_id=caller.accessor_id)
 
     @property
     def _tables(self) -> AccessTables:

@@ -57,9 +57,9 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _explained(response: Mapping[str, Any], request: str) -> str:
-    verdict = "Allowed" if response["Allowed"] else "Denied"
+    outcome = "Allowed" if response["Allowed"] else "Denied"
     decisions = [_decision(decision, request_is_allowed=response["Allowed"]) for decision in response.get("Decisions") or ()]
-    return f"{verdict}: {request}\n\n" + ("\n".join(decisions) or "It needs no right.\n")
+    return f"{outcome}: {request}\n\n" + ("\n".join(decisions) or "It needs no right.\n")
 
 
 def _decision(decision: Mapping[str, Any], *, request_is_allowed: bool) -> str:

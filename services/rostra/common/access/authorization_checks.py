@@ -15,7 +15,7 @@ MAX_AUTHORIZATION_CHECKS: Final = 64
 """The maximum number of checks in one request."""
 
 
-class Verdict(Struct, frozen=True):
+class AuthorizationDecision(Struct, frozen=True):
     """The result of a check: the level that is granted, and the rule that decides. An empty ``policy`` means the default policy."""
 
     allowed: bool
@@ -35,14 +35,14 @@ class AuthorizationCheck(Struct, frozen=True):
     is_prefix: bool = False
     is_any: bool = False
 
-    def ask(self, permissions: Permissions) -> Verdict:
+    def ask(self, permissions: Permissions) -> AuthorizationDecision:
         """Returns the decision for these permissions. For a prefix, it has the lowest level among all matching names."""
         scope = permissions[self.resource]
         decision = (scope.highest if self.is_any else scope.lowest if self.is_prefix else scope.decide)(self.name)
         if self.level is decision.level is Level.WRITE and not (self.is_any or self.is_prefix):
             decision = permissions.decide_write(self.resource, self.name)
         rule, line = ("", 0) if decision.rule is None else (str(decision.rule), decision.rule.line)
-        return Verdict(decision.level >= self.level, decision.level, decision.policy, rule, line)
+        return AuthorizationDecision(decision.level >= self.level, decision.level, decision.policy, rule, line)
 
 
 def parse_authorization_check(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rostra.common.access.authorization_checks import AuthorizationCheck, Verdict, parse_authorization_check
+from rostra.common.access.authorization_checks import AuthorizationCheck, AuthorizationDecision, parse_authorization_check
 from rostra.common.access.levels import Level
 from rostra.v1 import acl_pb2
 
@@ -17,11 +17,11 @@ def authorization_check_from_proto(message: acl_pb2.AclQuestion) -> Authorizatio
     return parse_authorization_check(message.resource, message.access, message.name, is_prefix=message.prefix, is_any=message.any_below)
 
 
-def verdict_to_proto(verdict: Verdict) -> acl_pb2.AclDecision:
+def decision_to_proto(decision: AuthorizationDecision) -> acl_pb2.AclDecision:
     return acl_pb2.AclDecision(
-        allowed=verdict.allowed, granted=verdict.granted.word, policy=verdict.policy, rule=verdict.rule, line=verdict.line
+        allowed=decision.allowed, granted=decision.granted.word, policy=decision.policy, rule=decision.rule, line=decision.line
     )
 
 
-def verdict_from_proto(message: acl_pb2.AclDecision) -> Verdict:
-    return Verdict(message.allowed, Level[message.granted.upper()], message.policy, message.rule, message.line)
+def decision_from_proto(message: acl_pb2.AclDecision) -> AuthorizationDecision:
+    return AuthorizationDecision(message.allowed, Level[message.granted.upper()], message.policy, message.rule, message.line)

@@ -9,8 +9,8 @@ from typing import Final
 
 from msgspec.structs import asdict, replace
 
-from rostra.common.access.authorization_checks import AuthorizationCheck, Verdict
-from rostra.common.access.proto import authorization_check_to_proto, verdict_from_proto
+from rostra.common.access.authorization_checks import AuthorizationCheck, AuthorizationDecision
+from rostra.common.access.proto import authorization_check_to_proto, decision_from_proto
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import (
     AccessKind,
@@ -179,14 +179,14 @@ class AccessClient(ServerClient):
         """Returns the state of ACL replication from the primary datacenter to the server's datacenter."""
         return await AccessReplicationClient(self._servers).of(self._datacenter).status()
 
-    async def explain(self, checks: Sequence[AuthorizationCheck], token: str = "") -> tuple[str, Sequence[Verdict]]:
+    async def explain(self, checks: Sequence[AuthorizationCheck], token: str = "") -> tuple[str, Sequence[AuthorizationDecision]]:
         """Evaluates authorization checks for a token. Returns the token's accessor ID, and one decision for each check.
 
         ``token`` is a secret or an accessor ID. If it is empty, the token that the current task acts for is used.
         """
         request = acl_pb2.ExplainAclRequest(token=token, questions=map(authorization_check_to_proto, checks))
         response = await self._call("ExplainAcl", request)
-        return response.accessor_id, [verdict_from_proto(decision) for decision in response.decisions]
+        return response.accessor_id, [decision_from_proto(decision) for decision in response.decisions]
 
     async def get(self, kind: AccessKind, record_id: str = "", options: ReadOptions = DEFAULT, *, name: str = "") -> Result[AccessRecord]:
         """Returns the record with that ID or name. Raises ``NotFound``."""

@@ -187,7 +187,7 @@ class ConsensusRole:
                 elif self._settings.searches_first:
                     group.create_task(self._bootstrapper.start_alone(is_dev=self._settings.is_dev), name="consensus: bootstrap")
                 if self._check is not None:
-                    group.create_task(self._check.verdict(), name="consensus: check of the log")
+                    group.create_task(self._check.wait_for_result(), name="consensus: check of the log")
                 await self.consensus.run()
         finally:
             if self._check is not None:

@@ -43,7 +43,7 @@ HEAD_BYTES: Final = 2 * 64 * 1024
 
 
 class StoreCheck:
-    """One check of one store. Call ``before_start``, then ``verdict`` while the server runs, and ``stop`` when the server stops."""
+    """One check of one store. Call ``before_start``, then ``wait_for_result`` while the server runs, and ``stop`` when the server stops."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -67,7 +67,7 @@ class StoreCheck:
         if not opened or path.stat().st_size <= WALKED_FIRST_BYTES:
             self._conclude()
 
-    async def verdict(self) -> None:
+    async def wait_for_result(self) -> None:
         """Waits for the rest of the check. Raises ``StorageDamaged`` if it finds corruption. Returns normally if it finds none, or was
         interrupted."""
         await asyncio.to_thread(self._conclude)

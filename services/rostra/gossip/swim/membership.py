@@ -155,7 +155,7 @@ class Membership:
         self._suspicions: dict[str, Suspicion] = {}
         self._claims: dict[NamedAddress, Alive] = {}
         self._displaced_by: set[NamedAddress] = set()
-        self._no_verdict_before = math.inf
+        self._earliest_expiry = math.inf
         self._events: list[NodeEvent] = [NodeJoined(local)]
         self._keep(local)
         self._broadcast_alive(local)
@@ -196,7 +196,7 @@ class Membership:
     def deadline(self) -> float:
         """The earliest time at which a suspected member can be declared dead. May be too early: it is read after every packet, so it must
         not search all suspicions."""
-        return self._no_verdict_before if self._suspicions else math.inf
+        return self._earliest_expiry if self._suspicions else math.inf
 
     def take_events(self) -> list[NodeEvent]:
         events, self._events = self._events, []
@@ -254,7 +254,7 @@ class Membership:
         suspicion = self._suspicions.get(known.name)
         if suspicion is not None and message.incarnation == known.incarnation:
             if suspicion.confirm(message.accuser):
-                self._no_verdict_before = min(self._no_verdict_before, suspicion.deadline)
+                self._earliest_expiry = min(self._earliest_expiry, suspicion.deadline)
                 self._broadcasts.add(encode_message(message), known.name)
             return
         # A suspicion at a higher incarnation than the current one: the member has refuted the current one, but the refutation did not
@@ -266,7 +266,7 @@ class Membership:
         self._broadcasts.add(encode_message(message), known.name)
         suspicion = Suspicion(message.accuser, now, members=len(self._nodes), timing=self._timing)
         self._suspicions[known.name] = suspicion
-        self._no_verdict_before = min(self._no_verdict_before, suspicion.deadline)
+        self._earliest_expiry = min(self._earliest_expiry, suspicion.deadline)
         suspected = replace(known, incarnation=message.incarnation, state=NodeState.SUSPECT, changed_at=now)
         self._keep(suspected)
         self._events.append(NodeSuspected(suspected, message.accuser))
@@ -340,11 +340,11 @@ class Membership:
     def expire(self, now: float) -> None:
         """Declares members dead whose suspicion has timed out. The others receive that only as a suspicion: if this member was partitioned,
         the suspect has had no chance to refute."""
-        if now < self._no_verdict_before:
+        if now < self._earliest_expiry:
             return
         for name in [name for name, suspicion in self._suspicions.items() if suspicion.deadline <= now]:
             self.end_suspicion(name, now)
-        self._no_verdict_before = min((suspicion.deadline for suspicion in self._suspicions.values()), default=math.inf)
+        self._earliest_expiry = min((suspicion.deadline for suspicion in self._suspicions.values()), default=math.inf)
 
     def end_suspicion(self, name: str, now: float) -> None:
         """Declares a member dead if it is suspected."""

@@ -104,7 +104,7 @@ async def test_a_server_goes_on_when_the_check_beside_it_is_killed(
     assert started._child is not None
     assert os.getsid(started._child.pid) == started._child.pid, "Ctrl-C in the server's terminal does not reach it"
     os.kill(started._child.pid, signal.SIGKILL)
-    await started.verdict()
+    await started.wait_for_result()
     assert [vars(record)["reason"] for record in caplog.records] == ["SIGKILL"]
 
 

@@ -11,7 +11,7 @@ from functools import partial
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-from rostra.common.access.authorization_checks import AuthorizationCheck, Verdict, check_number, parse_authorization_check
+from rostra.common.access.authorization_checks import AuthorizationCheck, AuthorizationDecision, check_number, parse_authorization_check
 from rostra.common.access.levels import WHOLE
 from rostra.errors import BadRequest
 from rostra.gateway.api.acl.acl import AclSubject
@@ -98,10 +98,10 @@ class AuthorizationEndpoints(AclSubject):
             checks = [parse_authorization_check(each.resource, each.access, each.segment) for each in asked]
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
-        _, verdicts = await self._asked(request).explain(checks, "")
+        _, results = await self._asked(request).explain(checks, "")
         responses = [
-            AnswerRecord(each.resource, each.segment or UNSET, each.access, verdict.allowed)
-            for each, verdict in zip(asked, verdicts, strict=True)
+            AnswerRecord(each.resource, each.segment or UNSET, each.access, result.allowed)
+            for each, result in zip(asked, results, strict=True)
         ]
         return self._json(request, responses)
 
@@ -109,9 +109,9 @@ class AuthorizationEndpoints(AclSubject):
         """Explains what a token may do with a request. Naming another token by its accessor ID needs acl:read."""
         wish = decode_body(request.body, ExplainBody, DECODING)
         permissions = permissions_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
-        accessor_id, verdicts = await self._asked(request).explain([right.check for right in permissions], wish.token)
-        decisions = [_decision(right, verdict) for right, verdict in zip(permissions, verdicts, strict=True)]
-        allowed = is_permitted(permissions, [verdict.allowed for verdict in verdicts])
+        accessor_id, results = await self._asked(request).explain([right.check for right in permissions], wish.token)
+        decisions = [_decision(right, result) for right, result in zip(permissions, results, strict=True)]
+        allowed = is_permitted(permissions, [result.allowed for result in results])
         return self._json(request, ExplanationRecord(accessor_id, allowed, decisions))
 
 
@@ -147,17 +147,17 @@ def is_permitted(permissions: Sequence[Asked], allowed: Sequence[bool]) -> bool:
     return all(others) and (any(either) or not either)
 
 
-def _decision(asked: Asked, verdict: Verdict) -> DecisionRecord:
+def _decision(asked: Asked, result: AuthorizationDecision) -> DecisionRecord:
     question = asked.check
     return DecisionRecord(
         resource=question.resource.value,
         name=question.name,
         access=question.level.word,
-        allowed=verdict.allowed,
-        granted=verdict.granted.word,
-        policy=verdict.policy,
-        rule=verdict.rule,
-        line=verdict.line,
+        allowed=result.allowed,
+        granted=result.granted.word,
+        policy=result.policy,
+        rule=result.rule,
+        line=result.line,
         prefix=(question.is_prefix and question.resource not in WHOLE) or UNSET,
         hides=asked.right.hides or UNSET,
     )

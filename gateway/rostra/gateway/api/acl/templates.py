@@ -71,8 +71,8 @@ class TemplateEndpoints(AclSubject):
         return self._json(request, acl_record(policy))
 
     async def _check(self, request: Request) -> None:
-        _, (verdict,) = await self._acl.explain([AuthorizationCheck(Resource.ACL, Level.READ)])
-        if not verdict.allowed:
+        _, (decision,) = await self._acl.explain([AuthorizationCheck(Resource.ACL, Level.READ)])
+        if not decision.allowed:
             raise PermissionDenied("Permission denied")
 
 

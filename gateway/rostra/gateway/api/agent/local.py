@@ -39,7 +39,7 @@ from rostra.gateway.reads.reads import JITTER_FRACTION
 
 HEALTH_CODES: Final = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
 """The HTTP status for each aggregated health status, from best to worst."""
-HEALTH_VERDICTS: Final = {
+HEALTH_STATUSES: Final = {
     404: "There is no such service.",
     429: "The service has a warning, or a limit is reached.",
     503: "The service is critical or in maintenance.",
@@ -92,7 +92,7 @@ class LocalEndpoints(Subject):
 
     def _routes(self) -> Sequence[Route]:
         route = partial(Route, checks=TENANCY_CHECKS, rated=Rated.NEVER)
-        health = partial(route, parameters=("format",), verdicts=HEALTH_VERDICTS)
+        health = partial(route, parameters=("format",), result_statuses=HEALTH_STATUSES)
         check = partial(route, permissions=(WRITE_NODE, WRITE_SERVICE))  # for a check of the node, or of a service
         heartbeat = partial(check, refusals=UNKNOWN_NAME)
         read_service = (Right(Resource.SERVICE, READ, On.ELSEWHERE),)

@@ -102,7 +102,7 @@ class Route(Struct, frozen=True):
     """The media types of the response. By default GET returns JSON, and other methods return no body."""
     refusals: Mapping[int, str] = {}
     """Error statuses besides those that every route has, with their descriptions."""
-    verdicts: Mapping[int, str] = {}
+    result_statuses: Mapping[int, str] = {}
     """Statuses other than 200 that report a result rather than an error, with their descriptions."""
     needs_one_of: Sequence[str] = ()
     """A request must have one of these parameters."""

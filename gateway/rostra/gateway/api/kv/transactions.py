@@ -43,7 +43,7 @@ class TransactionEndpoint(Subject):
         return [
             Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, permissions, ("dc", "stale", "consistent"),
                   body=OperationBody, is_list=True, body_limit=lambda limits: BodyLimit(limits.transaction_bytes, "txn_max_req_len"),
-                  responses=ANSWERS_JSON, verdicts={409: "An operation failed, and nothing was changed."}),
+                  responses=ANSWERS_JSON, result_statuses={409: "An operation failed, and nothing was changed."}),
         ]  # fmt: skip
 
     async def apply(self, request: Request) -> HttpResponse | StreamedResponse:

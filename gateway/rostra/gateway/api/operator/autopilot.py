@@ -110,7 +110,7 @@ class AutopilotEndpoints(Subject):
             route("PUT", f"{path}/configuration", "Changes the autopilot configuration.", self.set_configuration, OPERATOR_WRITE,
                   ("dc", "cas"), body=ConfigurationBody, responses=ANSWERS_JSON),
             read("GET", f"{path}/health", "Shows the health of the servers.", self.health,
-                 verdicts={UNHEALTHY: "A server is unhealthy, or a limit is reached."}),
+                 result_statuses={UNHEALTHY: "A server is unhealthy, or a limit is reached."}),
             read("GET", f"{path}/state", "Shows the state of the servers in autopilot.", self.state),
         ]  # fmt: skip
 
