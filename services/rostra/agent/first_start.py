@@ -60,7 +60,7 @@ class BootstrapWait(Part):
         clock = asyncio.get_running_loop().time
         started_at = clock()
         while clock() < min(started_at + FIRST_START_S, max(started_at, self._last_seen_at) + LAG_PATIENCE_S):
-            outcome = await self._ask()
+            outcome = await self._query_consensus()
             if not isinstance(outcome, RostraError):
                 if outcome.cluster_id:
                     return
@@ -68,10 +68,10 @@ class BootstrapWait(Part):
                     self._last_seen_at = clock()
             await next_round()
 
-    async def _ask(self) -> Outcome:
+    async def _query_consensus(self) -> Outcome:
         process = self._process
         if process.wiring.is_here("consensus"):
-            return await self._elections.ask(OWN)
+            return await self._elections.query(OWN)
         try:
             members, _ = await process.gossip().list_members(name=process.identity.name)
         except RostraError as error:
@@ -79,7 +79,7 @@ class BootstrapWait(Part):
         own = next((each for each in members if each.name == process.identity.name), None)
         if own is None or not is_server(own.tags, process.identity.datacenter):
             return RostraError("gossip does not list this server")
-        return await self._elections.ask(server_address(own))
+        return await self._elections.query(server_address(own))
 
     def _excused(self, measure: Measure) -> Measure:
         def excused() -> Lag | Mapping[str, Lag] | None:

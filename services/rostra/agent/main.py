@@ -62,7 +62,7 @@ from rostra.common.telemetry import logs
 from rostra.common.telemetry.log_queue import QUEUE
 from rostra.common.tracing.export import exporting
 from rostra.config import Loaded, load
-from rostra.config.flags import asks_for_help
+from rostra.config.flags import requests_help
 from rostra.config.layouts.shared import LOCAL_IN_GATEWAY
 from rostra.config.load import source_files
 from rostra.config.settings import Logs, Settings
@@ -79,7 +79,7 @@ T = TypeVar("T")
 
 def main(argv: Sequence[str], role: str | None) -> int:
     """Runs the process until a signal, ``rostra leave`` or a failure stops it. Returns the exit code."""
-    if asks_for_help(argv):
+    if requests_help(argv):
         from rostra.config.help import help_text
 
         print(help_text(role))

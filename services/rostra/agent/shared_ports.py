@@ -45,7 +45,7 @@ class SharedPorts(Ports):
         self._listener = bind_path("socket for the other processes of the role", str(self._path), Ownership(mode=0o600))
         self._listener.setblocking(True)
         self._listener.listen()
-        threading.Thread(target=self._answer_all, name="shared ports", daemon=True).start()
+        threading.Thread(target=self._serve_requests, name="shared ports", daemon=True).start()
 
     def close(self) -> None:
         self._path.unlink(missing_ok=True)
@@ -54,11 +54,11 @@ class SharedPorts(Ports):
         self._listener.close()
 
     def is_shared(self) -> bool:
-        return any(self._ask(other, _ANY)[0] for other in self._others())
+        return any(self._request_socket(other, _ANY)[0] for other in self._others())
 
     def is_served(self, name: str) -> bool:
         for other in self._others():
-            serves, given = self._ask(other, name)
+            serves, given = self._request_socket(other, name)
             if given is not None:
                 given.close()
             if serves:
@@ -67,14 +67,14 @@ class SharedPorts(Ports):
 
     def open(self, name: str, bind: Callable[[], socket.socket]) -> socket.socket:
         with self._turn():
-            found = next((given for other in self._others() if (given := self._ask(other, name)[1]) is not None), None)
+            found = next((given for other in self._others() if (given := self._request_socket(other, name)[1]) is not None), None)
             opened = self._open[name] = found or bind()
         return opened
 
     @contextlib.contextmanager
     def beside_others(self, name: str) -> Iterator[bool]:
         with self._turn():
-            yield any(self._ask(other, name)[0] for other in self._others())
+            yield any(self._request_socket(other, name)[0] for other in self._others())
             self._open[name] = None
 
     @contextlib.contextmanager
@@ -91,7 +91,7 @@ class SharedPorts(Ports):
     def _others(self) -> list[Path]:
         return [path for path in sorted(self._directory.glob(f"{self._role}*.ports")) if path != self._path]
 
-    def _ask(self, other: Path, name: str) -> tuple[bool, socket.socket | None]:
+    def _request_socket(self, other: Path, name: str) -> tuple[bool, socket.socket | None]:
         """Returns whether the other process serves the address ``name``, and that socket if the process can pass it on."""
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(RESPONSE_S)
@@ -111,7 +111,7 @@ class SharedPorts(Ports):
         given.setblocking(False)
         return True, given
 
-    def _answer_all(self) -> None:
+    def _serve_requests(self) -> None:
         while True:
             try:
                 connection, _ = self._listener.accept()
@@ -122,9 +122,9 @@ class SharedPorts(Ports):
                 continue
             with connection, contextlib.suppress(OSError):
                 connection.settimeout(RESPONSE_S)
-                self._answer(connection, connection.recv(4096).decode(errors="replace"))
+                self._respond(connection, connection.recv(4096).decode(errors="replace"))
 
-    def _answer(self, connection: socket.socket, name: str) -> None:
+    def _respond(self, connection: socket.socket, name: str) -> None:
         if name == _ANY:
             connection.sendall(_YES if any(own is not None and own.fileno() >= 0 for own in tuple(self._open.values())) else _NO)
         elif name not in self._open:

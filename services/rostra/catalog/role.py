@@ -99,7 +99,7 @@ from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.model.troubles import DIVERGED, KINDS
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.common.role_clients.messages import ASKED_CONTACT_S, REPORT_S
+from rostra.common.role_clients.messages import BARRIER_CONTACT_S, REPORT_S
 from rostra.common.rpc.caller import SENDER
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hold_time import HOLD_S
@@ -546,7 +546,7 @@ class CatalogRole:
 
     async def _report_links(self) -> None:
         while not self.driver.is_caught_up(self.leadership.commit_index):  # the rest of the log may remove a link
-            await next_beat(ASKED_CONTACT_S)
+            await next_beat(BARRIER_CONTACT_S)
         await self.outgoing_links.run(lambda: self.leadership.current.is_leader and not self._settings.observer, self.writes.write)
 
     async def _keep_time(self) -> None:
@@ -558,7 +558,7 @@ class CatalogRole:
     async def _say_alive(self) -> None:
         while True:
             await self.stream_servicer.has_waiting.wait()
-            await next_beat(ASKED_CONTACT_S)
+            await next_beat(BARRIER_CONTACT_S)
             self.stream_servicer.report_to_waiting()
 
     def _gossip_enforces(self) -> bool:

@@ -20,12 +20,12 @@ _UNKNOWN_PATH: Final = (404, 501)
 _MOST_TEXT: Final = 200
 
 
-def answers(api: Api, name: str, query: Mapping[str, str], doing: str, *, continued_by: str) -> Iterator[Mapping[str, Any]]:
+def fetch_pages(api: Api, name: str, query: Mapping[str, str], doing: str, *, continued_by: str) -> Iterator[Mapping[str, Any]]:
     """Yields all pages of a list. ``continued_by`` names the query parameter that takes the field ``next`` of the previous page."""
-    asked = {**query, "limit": str(MOST_ROWS)}
+    parameters = {**query, "limit": str(MOST_ROWS)}
     while True:
         try:
-            response = json.loads(api.ask("GET", f"/v1/console/{name}", doing, asked).body)
+            response = json.loads(api.request("GET", f"/v1/console/{name}", doing, parameters).body)
         except Refused as refused:
             if refused.code in _UNKNOWN_PATH:
                 raise Unavailable(f"Error {doing}: the agent is of a version without /v1/console/{name}; use rostra 0.2 or later") from None
@@ -33,7 +33,7 @@ def answers(api: Api, name: str, query: Mapping[str, str], doing: str, *, contin
         yield response
         if not response["next"]:
             return
-        asked[continued_by] = str(response["next"])
+        parameters[continued_by] = str(response["next"])
 
 
 def limits(response: Mapping[str, Any]) -> list[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from rostra.cli.flags import HelpAsked, Parser
+from rostra.cli.flags import HelpRequested, Parser
 from rostra.cli.main import COMMANDS, SERVERS, function_of
 from rostra.config.key import Kind
 from rostra.config.keys import GROUPS
@@ -58,8 +58,8 @@ def parser_of(command: str) -> Parser:
     """Returns the parser of a command in ``COMMANDS``, by running it with ``-h`` and catching the request for help."""
     try:
         function_of(command)(["-h"])
-    except HelpAsked as asked:
-        return asked.parser
+    except HelpRequested as help_request:
+        return help_request.parser
     raise AssertionError(f"{command} does not parse its flags first")
 
 

@@ -38,7 +38,7 @@ Namespace = SimpleNamespace
 """The values of the flags by name, with ``_`` for each dash."""
 
 
-class HelpAsked(Exception):
+class HelpRequested(Exception):
     """Raised when the command line contains a help flag. The handler prints the help of ``parser``, or inspects its flags."""
 
     def __init__(self, parser: Parser) -> None:
@@ -136,7 +136,7 @@ class Parser:
     def parse(self, arguments: Sequence[str]) -> Namespace:
         """Returns the values of the flags by name, and the positional arguments as ``arguments``.
 
-        Raises ``HelpAsked`` for ``-h`` anywhere. Raises ``BadRequest`` for an unknown flag, a missing or invalid value, or too many
+        Raises ``HelpRequested`` for ``-h`` anywhere. Raises ``BadRequest`` for an unknown flag, a missing or invalid value, or too many
         arguments.
         """
         flags, rest = self._divide(arguments)
@@ -163,7 +163,7 @@ class Parser:
         while words:
             word = words.popleft()
             if word in HELP_FLAGS:
-                raise HelpAsked(self)
+                raise HelpRequested(self)
             if word == "--":
                 break
             if word.startswith("-") and word != "-":

@@ -128,7 +128,7 @@ class Api:
         self, path: str, doing: str, kind: type[list[Any]] | type[dict[str, Any]], query: Query | None = None, *, hints: bool = True
     ) -> Any:
         """Sends a GET, and returns the decoded JSON, which must be of type ``kind``. ``null`` becomes an empty list or dictionary."""
-        body = self.ask("GET", path, doing, query, hints=hints).body
+        body = self.request("GET", path, doing, query, hints=hints).body
         try:
             response = json.loads(body)
         except ValueError:
@@ -141,7 +141,7 @@ class Api:
 
     def set(self, path: str, doing: str, query: Query, body: object) -> bool:
         """Sends a conditional PUT, such as a check-and-set. Returns whether the change was made."""
-        return self._answer("PUT", path, doing, query, json.dumps(body).encode()).strip() == b"true"
+        return self._response_body("PUT", path, doing, query, json.dumps(body).encode()).strip() == b"true"
 
     def put(self, path: str, doing: str, query: Query | None = None, body: object = None) -> None:
         """Sends a PUT with an optional JSON body, and discards the response."""
@@ -149,17 +149,17 @@ class Api:
 
     def change(self, method: str, path: str, doing: str, query: Query | None = None, body: object = None) -> None:
         """Sends a write like ``put``, but with any HTTP method."""
-        self._answer(method, path, doing, query, b"" if body is None else json.dumps(body).encode())
+        self._response_body(method, path, doing, query, b"" if body is None else json.dumps(body).encode())
 
     def upload(self, path: str, doing: str, parts: Iterator[bytes], size: int | None, query: Query) -> Generator[bytes, None, None]:
         """Streams a PUT body in parts, with a total of ``size`` bytes if known. Yields the response as it arrives, without a timeout."""
         with self._explained(doing), self._connect(timeout_s=None) as connection:
-            yield from self._ask(connection, "PUT", path, doing, query, http_wire.Upload(parts, size)).parts()
+            yield from self._send(connection, "PUT", path, doing, query, http_wire.Upload(parts, size)).parts()
 
     def stream(self, path: str, doing: str, query: Query | None = None) -> Generator[bytes, None, None]:
         """Yields the parts of a streaming response as they arrive, until the agent closes it."""
         with self._explained(doing), self._connect(timeout_s=None) as connection:
-            yield from self._ask(connection, "GET", path, doing, query).parts()
+            yield from self._send(connection, "GET", path, doing, query).parts()
 
     def block(
         self,
@@ -176,9 +176,9 @@ class Api:
         It returns when the result has changed since ``index``, or the wait has expired. An ``index`` of 0 does not block. With
         ``may_be_missing``, a 404 gives the response None. ``check`` may inspect the raw response and raise an error.
         """
-        asked = {"wait": BLOCK_WAIT, **(query or {}), "index": str(index)} if index else query
+        parameters = {"wait": BLOCK_WAIT, **(query or {}), "index": str(index)} if index else query
         accepted = (OK, NOT_FOUND) if may_be_missing else (OK,)
-        response = self.ask("GET", path, doing, asked, accepted=accepted, timeout_s=BLOCK_TIMEOUT_S if index else TIMEOUT_S)
+        response = self.request("GET", path, doing, parameters, accepted=accepted, timeout_s=BLOCK_TIMEOUT_S if index else TIMEOUT_S)
         if check is not None:
             check(response)
         try:
@@ -186,7 +186,7 @@ class Api:
         except ValueError:
             raise self._not_consul(doing) from None
 
-    def ask(
+    def request(
         self,
         method: str,
         path: str,
@@ -207,7 +207,7 @@ class Api:
         while True:
             try:
                 with self._explained(doing), self._connect(timeout_s) as connection:
-                    response = self._ask(connection, method, path, doing, query, body, accepted)
+                    response = self._send(connection, method, path, doing, query, body, accepted)
                     reply = ApiResponse(response.status, response.headers, response.read())
                 break
             except Refused as error:
@@ -243,10 +243,10 @@ class Api:
     def _not_consul(self, doing: str) -> Unavailable:
         return Unavailable(f"{_failed(doing)}: {self._agent.url} answered with something else: is that Consul's HTTP API?")
 
-    def _answer(self, method: str, path: str, doing: str, query: Query | None, body: bytes | None = None) -> bytes:
-        return self.ask(method, path, doing, query, body).body
+    def _response_body(self, method: str, path: str, doing: str, query: Query | None, body: bytes | None = None) -> bytes:
+        return self.request(method, path, doing, query, body).body
 
-    def _ask(
+    def _send(
         self,
         connection: http_wire.Connection,
         method: str,

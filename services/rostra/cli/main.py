@@ -17,7 +17,7 @@ import sys
 from collections.abc import Callable, Sequence
 
 from rostra.cli import exits
-from rostra.cli.flags import HELP_FLAGS, HelpAsked
+from rostra.cli.flags import HELP_FLAGS, HelpRequested
 from rostra.cli.output import complain, give_up_output, print_line, print_text
 from rostra.common.terminal import width
 from rostra.errors import RostraError
@@ -257,7 +257,7 @@ def dispatch(arguments: Sequence[str]) -> int:
     is_role = not group or (len(words) == 1 and (rest or any(name.startswith("ROSTRA_") and value for name, value in os.environ.items())))
     if first in SERVERS and is_role:
         return _run_server(first, rest, group)
-    return _no_command(words or [first], group, asks_for_help=any(argument in HELP_FLAGS for argument in arguments))
+    return _no_command(words or [first], group, wants_help=any(argument in HELP_FLAGS for argument in arguments))
 
 
 def _leading_words(arguments: Sequence[str]) -> list[str]:
@@ -274,8 +274,8 @@ def _run_to_its_end(command: str, arguments: Sequence[str]) -> int:
         raise RostraError(f"rostra {command}: this command does not run on Windows")
     try:
         return function_of(command)(arguments) or exits.OK
-    except HelpAsked as asked:
-        print_text(asked.parser.format_help())
+    except HelpRequested as help_request:
+        print_text(help_request.parser.format_help())
         return exits.OK
 
 
@@ -310,7 +310,7 @@ def _run_server(name: str, arguments: Sequence[str], group: Sequence[str]) -> in
     return code
 
 
-def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bool) -> int:
+def _no_command(words: Sequence[str], group: Sequence[str], *, wants_help: bool) -> int:
     """Lists the commands of a group, or reports an unknown command. Returns Consul's exit code: 1 within a group, otherwise 127."""
     written = " ".join(words)
     below = [command for command in group if command.startswith(f"{written} ")]
@@ -319,8 +319,8 @@ def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bo
         if written in SERVERS:
             usage += f"\n\nTo run the {written} service, use flags instead of a subcommand; rostra {written} -h lists them:\n\n"
             usage += f"  rostra {written} -dev\n  rostra {written} -data-dir data"
-        (print_line if asks_for_help else complain)(usage)
-        return exits.OK if asks_for_help else exits.FAILED
+        (print_line if wants_help else complain)(usage)
+        return exits.OK if wants_help else exits.FAILED
     for command in (" ".join(words[:2]), words[0]):
         if command in MISSING:
             complain(f"rostra {command}: rostra does not have {MISSING[command]}; see docs/reference/differences.md")

@@ -104,7 +104,7 @@ def print_bytes(data: bytes) -> None:
     sys.stdout.buffer.flush()
 
 
-def can_ask() -> bool:
+def can_prompt() -> bool:
     """Whether the session is interactive, so that a user can respond to prompts."""
     return sys.stdin.isatty() and sys.stderr.isatty()
 

@@ -27,8 +27,8 @@ def watch_service(http: Http, service: str, tag: str) -> Watcher:
     return Watcher(http, path_of("health", "service", service), {"tag": tag} if tag else {})
 
 
-def instances_in(answer: RawResponse, *, only_healthy: bool) -> tuple[Instance, ...]:
-    return tuple(instance for instance in answer.each(Instance.from_json) if not only_healthy or instance.status != CRITICAL)
+def instances_in(response: RawResponse, *, only_healthy: bool) -> tuple[Instance, ...]:
+    return tuple(instance for instance in response.each(Instance.from_json) if not only_healthy or instance.status != CRITICAL)
 
 
 def endpoint_of(instance: Instance) -> Endpoint:

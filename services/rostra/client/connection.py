@@ -105,12 +105,12 @@ class Connection:
         fields = dict(headers)
         if method != "GET":
             fields["Content-Length"] = str(len(body))
-        if is_asked_first := len(body) > LARGE:
+        if expects_continue := len(body) > LARGE:
             fields["Expect"] = "100-continue"
         lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items()), "\r\n"]
-        write_if_open(self._writer, "\r\n".join(lines).encode() + (b"" if is_asked_first else body))
+        write_if_open(self._writer, "\r\n".join(lines).encode() + (b"" if expects_continue else body))
         status, found = await self._head()
-        if status == 100 and is_asked_first:
+        if status == 100 and expects_continue:
             write_if_open(self._writer, body)
             await self._writer.drain()
         while status < 200:  # an interim response (RFC 9110, section 15.2)

@@ -44,7 +44,7 @@ class Copies(Generic[Name, Value]):
     def at_once(self, name: Name) -> Value | None:
         """Returns the cached value without waiting, or None if there is none. May be called from any thread."""
         found = self._copies.get(name)
-        if found is None or not found.is_followed or not found.is_answered:
+        if found is None or not found.is_followed or not found.is_first_read_done:
             return None
         found.used_at = time.monotonic()
         return found.value
@@ -108,7 +108,7 @@ class Copy(Generic[Value]):
         self._parse = parse
         self._complete = complete
         self._process = os.getpid()
-        self._is_answered = asyncio.Event()
+        self._first_read_done = asyncio.Event()
         self.refusal: ClientError | None = None
         """The error of the last query, which explains why the value is missing or stale."""
         self.task = asyncio.create_task(self._follow(), name=title)
@@ -119,17 +119,17 @@ class Copy(Generic[Value]):
         return not self.task.done() and self._process == os.getpid() and self.task.get_loop().is_running()
 
     @property
-    def is_answered(self) -> bool:
+    def is_first_read_done(self) -> bool:
         """Whether the first read has finished. Until then, ``value`` is only a fallback from the parent process or an earlier event
         loop."""
-        return self._is_answered.is_set()
+        return self._first_read_done.is_set()
 
     async def ready(self, timeout: float | None) -> Value:
         """Returns the value, waiting only if the first read is in progress. If there is no value, raises the error that caused this."""
-        if not self._is_answered.is_set():
+        if not self._first_read_done.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout):
-                    await self._is_answered.wait()
+                    await self._first_read_done.wait()
         if self.value is not None:
             return self.value
         if self.refusal is not None:
@@ -155,7 +155,7 @@ class Copy(Generic[Value]):
                     self.refusal, pause = error, RETRY_S
                     self.watcher.start_over()
                 fallback.cancel()
-                self._is_answered.set()
+                self._first_read_done.set()
                 await asyncio.sleep(pause)
 
     async def _take_old(self) -> None:
@@ -168,4 +168,4 @@ class Copy(Generic[Value]):
             if self.value is not None:
                 break
         log.warning("%s: the servers do not answer; going on with what the agent knows, which may be old", self._title)
-        self._is_answered.set()
+        self._first_read_done.set()

@@ -25,7 +25,7 @@ class Health:
     ) -> tuple[Instance, ...]:
         """Returns the current instances, or an empty tuple if there are none. A ``stale`` read needs no leader, and may be outdated."""
         query = ({"tag": tag} if tag else {}) | ({"stale": ""} if stale else {})
-        response = await self._http.ask("GET", path_of("health", "service", service), query, timeout=timeout)
+        response = await self._http.request("GET", path_of("health", "service", service), query, timeout=timeout)
         return instances_in(response, only_healthy=only_healthy)
 
     @checked
@@ -62,5 +62,5 @@ class Health:
     @checked
     async def checks(self, service: str, *, timeout: float | None = None) -> tuple[CheckResult, ...]:
         """Returns the checks of all instances of the service, without those of their nodes."""
-        response = await self._http.ask("GET", path_of("health", "checks", service), timeout=timeout)
+        response = await self._http.request("GET", path_of("health", "checks", service), timeout=timeout)
         return response.each(CheckResult.from_json)

@@ -33,7 +33,7 @@ Dialogue: TypeAlias = Generator[tuple[str, str, Mapping[str, str], bytes], Any, 
 """A generator that yields a request's method, path, query and body, and is sent a response with ``status``, ``headers`` and ``body``."""
 
 
-def ask(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
+def request(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
     """Sends a request to a history endpoint and returns the response. Raises an error unless the status is 200."""
     response = yield method, path, query, b""
     if response.status == 409:
@@ -45,10 +45,10 @@ def ask(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
 
 def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
     """Fetches all pages of a key's history. Returns them merged into one API response, and the headers of the last page."""
-    path, asked = f"/v1/kv-history/{quote(key)}", {**query, **({"recurse": ""} if recurse else {})}
+    path, full_query = f"/v1/kv-history/{quote(key)}", {**query, **({"recurse": ""} if recurse else {})}
     pages: list[dict[str, Any]] = []
     while not pages or pages[-1]["Next"]:
-        response = yield from ask("GET", path, {**asked, "page": pages[-1]["Next"]} if pages else asked)
+        response = yield from request("GET", path, {**full_query, "page": pages[-1]["Next"]} if pages else full_query)
         pages.append(json.loads(response.body))
         if not pages[-1]["Enabled"]:
             raise Conflict(f'no prefix with a history covers "{key}"; rostra kv history list shows the prefixes', 409)

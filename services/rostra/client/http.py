@@ -96,7 +96,7 @@ class Http:
             await asyncio.sleep(0)  # the next turn of the loop closes the sockets
         self._pool = None
 
-    async def ask(
+    async def request(
         self,
         method: str,
         path: str,

@@ -80,6 +80,6 @@ async def _keep_hidden(http: Http, prefix: str, last: SettingValues | None, new:
 async def _is_deleted(http: Http, key: str) -> bool:
     """Whether the key was deleted. A list omits deleted and hidden keys alike; reading the single key distinguishes them."""
     try:
-        return (await http.ask("GET", path_of_key(key), accepted=(200, 404))).status == 404
+        return (await http.request("GET", path_of_key(key), accepted=(200, 404))).status == 404
     except Forbidden:
         return False

@@ -36,13 +36,13 @@ class Keys:
         if at is not None:
             found, _ = await self._run(history.entries(key, False, at), timeout, stale)
             return next(iter(found), None)
-        response = await self._http.ask("GET", _path(key), _query(stale), timeout=timeout, accepted=(200, 404))
+        response = await self._http.request("GET", _path(key), _query(stale), timeout=timeout, accepted=(200, 404))
         return next(iter(response.each(Entry.from_json)), None)
 
     @checked
     async def list(self, prefix: str, *, stale: bool = False, timeout: float | None = None) -> tuple[Entry, ...]:
         """Returns all keys with the prefix, in order."""
-        response = await self._http.ask("GET", path_of_key(prefix), _query(stale, recurse=""), timeout=timeout, accepted=(200, 404))
+        response = await self._http.request("GET", path_of_key(prefix), _query(stale, recurse=""), timeout=timeout, accepted=(200, 404))
         return response.each(Entry.from_json)
 
     @checked
@@ -74,7 +74,7 @@ class Keys:
     @checked
     async def delete_all(self, prefix: str, *, timeout: float | None = None) -> None:
         """Deletes all keys with the prefix, which must not be empty."""
-        await self._http.ask("DELETE", _path(prefix), {"recurse": ""}, timeout=timeout)
+        await self._http.request("DELETE", _path(prefix), {"recurse": ""}, timeout=timeout)
 
     @checked
     async def history(self, key: str, *, recurse: bool = False, timeout: float | None = None) -> History:
@@ -137,7 +137,7 @@ class Keys:
                 return cast(Result, end.value)
             except (LookupError, TypeError, json.JSONDecodeError) as error:
                 raise BadAnswer(f"the answer is not one of rostra's HTTP API: {error!r}") from None
-            response = await self._http.ask(
+            response = await self._http.request(
                 method, path, _query(stale, **query), body, timeout=timeout, is_repeatable=method == "GET", accepted=history.ACCEPTED
             )
 
@@ -146,7 +146,7 @@ class Keys:
     ) -> bool:
         if not isinstance(expected, Anything):
             query["cas"] = str(expected.index if expected else 0)
-        response = await self._http.ask(method, _path(key), query, value, timeout=timeout, is_repeatable="cas" not in query)
+        response = await self._http.request(method, _path(key), query, value, timeout=timeout, is_repeatable="cas" not in query)
         return response.json() is True
 
 

@@ -141,7 +141,7 @@ class Lock:
         end = math.inf if self._wait is None else self._clock() + self._wait
         self._index = 0
         # Waits for an agent with a leader. Unlike the write that follows, this read can be cancelled immediately.
-        await self._http.ask("GET", path_of_key(self.key), accepted=(200, 404))
+        await self._http.request("GET", path_of_key(self.key), accepted=(200, 404))
         while True:
             try:
                 if await self._try(end):
@@ -210,13 +210,13 @@ class Lock:
     async def _keep_session(self, deadline: asyncio.Timeout) -> None:
         """Renews the session periodically, and extends the deadline after each renewal. Raises ``NotFound`` if the session no longer
         exists."""
-        asked = self._renewed_at
+        sent_at = self._renewed_at
         while True:
-            await asyncio.sleep(asked + self._lease / RENEWALS - self._clock())
-            is_first_try = asked <= self._renewed_at
-            asked = self._clock()
+            await asyncio.sleep(sent_at + self._lease / RENEWALS - self._clock())
+            is_first_try = sent_at <= self._renewed_at
+            sent_at = self._clock()
             if is_first_try:  # after a blocked event loop, this try may still find the session alive
-                end = max(self._renewed_at + self._lease, asked + RESPONSE_S)
+                end = max(self._renewed_at + self._lease, sent_at + RESPONSE_S)
                 deadline.reschedule(min(end, self._renewed_at + self._ttl))
             try:
                 await self._renew_if_older(0.0)
@@ -240,10 +240,10 @@ class Lock:
 
         The request is sent like a blocking query: without retries, and without queueing behind other requests.
         """
-        asked = self._clock()
-        if asked - self._renewed_at >= age:
-            await self._http.ask("PUT", path_of("session", "renew", self._session), is_blocking=True, timeout=self._lease / SHARE)
-            self._renewed_at = asked
+        sent_at = self._clock()
+        if sent_at - self._renewed_at >= age:
+            await self._http.request("PUT", path_of("session", "renew", self._session), is_blocking=True, timeout=self._lease / SHARE)
+            self._renewed_at = sent_at
 
     async def _read(self, wait: float = 0.0) -> None:
         """Reads the key. If ``wait`` is given and the key has been read before, blocks until it changes."""
@@ -251,14 +251,14 @@ class Lock:
         blocking = {"index": str(self._index), "wait": duration(wait)} if self._index and wait else {}
         query = {"consistent": "", **blocking}
         timeout = wait + RESPONSE_S
-        response = await self._http.ask("GET", path_of_key(self.key), query, is_blocking=True, timeout=timeout, accepted=(200, 404))
+        response = await self._http.request("GET", path_of_key(self.key), query, is_blocking=True, timeout=timeout, accepted=(200, 404))
         self._index = response.index if response.index >= self._index else 0
         self._entry = next(iter(response.each(Entry.from_json)), None)
 
     async def _put(self, action: str) -> None:
         """Acquires or releases the key."""
         query = {action: self._session, "flags": str(FLAGS)}
-        await self._http.ask("PUT", path_of_key(self.key), query, self._value, timeout=RESPONSE_S)
+        await self._http.request("PUT", path_of_key(self.key), query, self._value, timeout=RESPONSE_S)
 
     async def _pause(self) -> None:
         self._index = 0
@@ -284,7 +284,7 @@ class Lock:
         with suppress(ClientError):
             if session and not self._was_lost:
                 cas = {"cas": str(entry.index)} if entry and entry.session == session else {}
-                is_gone = cas and (await self._http.ask("DELETE", path_of_key(self.key), cas, timeout=RESPONSE_S)).json()
+                is_gone = cas and (await self._http.request("DELETE", path_of_key(self.key), cas, timeout=RESPONSE_S)).json()
                 if not is_gone:  # another client wrote the key, or this session may not hold it
                     await self._put("release")
             if session:
@@ -298,7 +298,7 @@ class Election(Lock):
 
     async def leader(self) -> bytes | None:
         """Returns the leader's value, or None if there is no leader. The caller does not need to be a candidate."""
-        response = await self._http.ask("GET", path_of_key(self.key), accepted=(200, 404))
+        response = await self._http.request("GET", path_of_key(self.key), accepted=(200, 404))
         entry = next(iter(response.each(Entry.from_json)), None)
         return entry.value if entry is not None and entry.session else None
 

@@ -13,7 +13,7 @@ from rostra.client.values import duration
 
 async def create_session(http: Http, body: Mapping[str, object], timeout: float | None = None) -> str:
     """Returns the ID of a new session with these fields."""
-    response = await http.ask("PUT", path_of("session", "create"), body=json.dumps(body).encode(), timeout=timeout)
+    response = await http.request("PUT", path_of("session", "create"), body=json.dumps(body).encode(), timeout=timeout)
     return response.parsed(lambda session: str(session["ID"]))
 
 
@@ -33,9 +33,9 @@ class Sessions:
     @checked
     async def renew(self, session_id: str, *, timeout: float | None = None) -> None:
         """Renews the session. Raises ``NotFound`` if it no longer exists."""
-        await self._http.ask("PUT", path_of("session", "renew", session_id), timeout=timeout)
+        await self._http.request("PUT", path_of("session", "renew", session_id), timeout=timeout)
 
     @checked
     async def end(self, session_id: str, *, timeout: float | None = None) -> None:
         """Destroys the session and releases its locks."""
-        await self._http.ask("PUT", path_of("session", "destroy", session_id), timeout=timeout)
+        await self._http.request("PUT", path_of("session", "destroy", session_id), timeout=timeout)

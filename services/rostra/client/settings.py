@@ -42,7 +42,7 @@ class Settings:
         environ: Mapping[str, str] = os.environ,
     ) -> None:
         self.address = address or environ.get("CONSUL_HTTP_ADDR") or ADDRESS
-        self.agent = Agent(self.address, is_tls_asked_for=_says_yes(environ.get("CONSUL_HTTP_SSL", "")))
+        self.agent = Agent(self.address, is_tls_required=_says_yes(environ.get("CONSUL_HTTP_SSL", "")))
         self.datacenter = datacenter
         self.timeout = timeout
         self.answer_size_max = answer_size_max
@@ -118,7 +118,7 @@ class Agent:
     not be sent in clear text.
     """
 
-    def __init__(self, address: str, *, is_tls_asked_for: bool) -> None:
+    def __init__(self, address: str, *, is_tls_required: bool) -> None:
         scheme, separator, rest = address.partition("://")
         if not separator:
             scheme, rest = "http", address
@@ -129,7 +129,7 @@ class Agent:
             raise BadSetting(f"address {address}: Python has no unix sockets on Windows")
         if scheme not in ("http", "https", "unix"):
             raise BadSetting(f"address {address}: unknown protocol scheme {scheme!r}")
-        self.is_tls = scheme == "https" or (scheme == "http" and is_tls_asked_for)
+        self.is_tls = scheme == "https" or (scheme == "http" and is_tls_required)
         try:
             self.host, port, path = _split("localhost:80" if self.socket_path else rest)
         except ValueError as error:

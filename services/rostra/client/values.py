@@ -47,8 +47,8 @@ class Check:
         check_fields(self)
 
     def to_json(self) -> dict[str, Any]:
-        asked = {"HTTP": self.http, "TCP": self.tcp, "GRPC": self.grpc}
-        body: dict[str, Any] = {name: value for name, value in asked.items() if value}
+        targets = {"HTTP": self.http, "TCP": self.tcp, "GRPC": self.grpc}
+        body: dict[str, Any] = {name: value for name, value in targets.items() if value}
         if body:
             body |= {"Interval": duration(self.interval), "Timeout": duration(self.timeout)}
         if self.ttl:

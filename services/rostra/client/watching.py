@@ -35,10 +35,10 @@ log = logging.getLogger("rostra.client")
 
 class Watcher:
     """Repeats one read, and returns each changed response. No connection is in use between two calls of ``next``. ``warns`` is as in
-    ``Http.ask``."""
+    ``Http.request``."""
 
     def __init__(self, http: Http, path: str, query: Query | None = None, *, warns: bool = True) -> None:
-        self._ask_agent = partial(http.ask, "GET", path, is_blocking=True, warns=warns, accepted=(200, 404))
+        self._get = partial(http.request, "GET", path, is_blocking=True, warns=warns, accepted=(200, 404))
         self._query = query or {}
         self._index = 0
         self._last: tuple[int, int, bool] | None = None
@@ -54,7 +54,7 @@ class Watcher:
         pause = PAUSE_MIN_S
         while True:
             began = clock()
-            if (response := await self._ask(wait)) is not None:
+            if (response := await self._query_once(wait)) is not None:
                 seen = response.status, hash(response.body), response.is_filtered
                 if seen != self._last:
                     self._last = seen
@@ -71,12 +71,12 @@ class Watcher:
 
     async def stale(self) -> RawResponse:
         """Returns the result of a stale read, which the agent can serve without a leader."""
-        return await self._ask_agent({**self._query, "stale": ""})
+        return await self._get({**self._query, "stale": ""})
 
-    async def _ask(self, wait: float) -> RawResponse | None:
+    async def _query_once(self, wait: float) -> RawResponse | None:
         blocking = {"index": str(self._index), "wait": f"{wait:.0f}s"} if self._index else {}
         try:
-            response = await self._ask_agent({**self._query, **blocking}, timeout=wait + wait / 16 + RESPONSE_S)
+            response = await self._get({**self._query, **blocking}, timeout=wait + wait / 16 + RESPONSE_S)
         except (NotReachable, Refused) as error:
             is_last_word = isinstance(error, Refused) and error.status < 500
             if self.is_current and not is_last_word:

@@ -163,16 +163,16 @@ class _Page:
         self.owner = owner
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(HANDSHAKE_S)
-            asked_at = uptime_s()
+            requested_at = uptime_s()
             connection.connect(str(path))
             clock, descriptors, _, _ = socket.recv_fds(connection, _CLOCK.size, 2)
         for descriptor in descriptors:
             os.set_inheritable(descriptor, False)
             weakref.finalize(self, os.close, descriptor)
-        if uptime_s() - asked_at > HANDSHAKE_S:
+        if uptime_s() - requested_at > HANDSHAKE_S:
             raise TimeoutError
         file, lifeline = descriptors
-        self.lead_s: float = _CLOCK.unpack(clock)[0] - asked_at
+        self.lead_s: float = _CLOCK.unpack(clock)[0] - requested_at
         """The maximum by which the owner's clock is ahead of this process's clock. A container can have its own clock offset."""
         self.memory = mmap.mmap(file, _READS + 1)
         self.owner_end = select.poll()

@@ -54,14 +54,14 @@ class Admitted(NamedTuple):
 def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> Admitted:
     """Derives the settings that follow from ``-init``, from an invitation, or from an earlier admission."""
     values = merged.values
-    asked = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
-    if len(asked) > 1:
-        diagnostics.problem(merged.origin(asked[1]), f"{asked[1]} contradicts {asked[0]}: leave one of them out")
+    requested = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
+    if len(requested) > 1:
+        diagnostics.problem(merged.origin(requested[1]), f"{requested[1]} contradicts {requested[0]}: leave one of them out")
     for name in values["certificate_names"]:
         if not (name.isascii() and HOST_NAME.fullmatch(name.lower())):
             diagnostics.problem(merged.origin("certificate_names"), f"certificate_names: {shown(name)} is not a DNS name")
     if is_dev or not values["data_dir"]:
-        for path in (*asked, *(("auto_encrypt.tls",) if values["auto_encrypt.tls"] else ())):
+        for path in (*requested, *(("auto_encrypt.tls",) if values["auto_encrypt.tls"] else ())):
             diagnostics.problem(merged.origin(path), f"{path} keeps a certificate in the data directory: add -data-dir, and leave -dev out")
             diagnostics.bad_paths.add(path)
         return Admitted()
@@ -72,7 +72,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         diagnostics.problem(merged.origin("data_dir"), str(error))
         # the later rules would treat the node as not secure, and report misleading problems
         raise ConfigError(diagnostics.problems) from None
-    if credentials is None and not asked:
+    if credentials is None and not requested:
         return _auto_encrypt(merged, directory, diagnostics)
     invite = _invitation(merged, credentials, directory, diagnostics)
     file = _cluster_file(merged, credentials, directory, diagnostics)
@@ -86,7 +86,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     fixed = _fixed(credentials, invite, directory)
     if on_etcd:
         del fixed["bootstrap"], fixed["bootstrap_expect"]  # with etcd, there is no first election to wait for
-    elif (asked[:1] == ["init_from"] and not values["init"]) or (credentials is not None and credentials.first_tokens.management):
+    elif (requested[:1] == ["init_from"] and not values["init"]) or (credentials is not None and credentials.first_tokens.management):
         del fixed["bootstrap_expect"]
     for path, value in fixed.items():
         _fix(merged, path, value, diagnostics)
@@ -100,7 +100,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     if credentials is None:
         has_addresses = values["retry_join"] or values["start_join"] or values["servers"]
         if invite is not None and not (invite.addresses or has_addresses or values["bootstrap_expect"] == 1):
-            diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
+            diagnostics.problem(merged.origin(requested[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
         return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"], ports=ports)
     extra["join.retry_join"] = (*credentials.servers, *(_hosts_to_join(invite) if invite is not None else ()))
     if invite is not None and not credentials.knows(invite.fingerprint):

@@ -31,7 +31,7 @@ class Flag(Struct, frozen=True):
     text: str
 
 
-def asks_for_help(argv: Sequence[str]) -> bool:
+def requests_help(argv: Sequence[str]) -> bool:
     """Whether one of the arguments requests help."""
     return any(argument in HELP for argument in argv)
 

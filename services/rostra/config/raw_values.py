@@ -87,8 +87,8 @@ class Diagnostics(Struct):
             return True
         if key.deprecated:
             self.warn(origin, f"{subject}{' is ' if subject else ''}deprecated: use {key.deprecated}")
-        asks_for_default = value == key.default or (not value and not key.default)
-        if key.support is Support.WORKS or (asks_for_default and not key.obsolete):
+        is_default = value == key.default or (not value and not key.default)
+        if key.support is Support.WORKS or (is_default and not key.obsolete):
             return True
         if key.support is Support.REFUSED and is_off(value):
             return True

@@ -56,9 +56,9 @@ def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool)
 def _lend_certificate(merged: Merged) -> None:
     """Gives the node's certificate to each client-facing port that requests TLS and has no certificate of its own."""
     values = merged.values
-    asks = {"https": values["ports.https"] > 0 or values["ports.dns_tls"] > 0, "grpc": values["tls.grpc.use_auto_cert"]}
-    for section in asks:
-        if asks[section] and not any(values[f"{prefix}cert_file"] for prefix in (f"tls.{section}.", "tls.defaults.", "")):
+    wants_tls = {"https": values["ports.https"] > 0 or values["ports.dns_tls"] > 0, "grpc": values["tls.grpc.use_auto_cert"]}
+    for section in wants_tls:
+        if wants_tls[section] and not any(values[f"{prefix}cert_file"] for prefix in (f"tls.{section}.", "tls.defaults.", "")):
             for name in ("cert_file", "key_file"):
                 merged.derive(f"tls.{section}.{name}", values[f"tls.{AGENTS}.{name}"], merged.origins[f"tls.{AGENTS}.{name}"])
                 merged.given.add(f"tls.{section}.{name}")

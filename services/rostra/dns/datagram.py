@@ -46,7 +46,7 @@ class DatagramListener:
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
         self._is_wildcard = udp.getsockname()[0] in _WILDCARDS
         if self._is_wildcard:
-            _ask_for_destination(udp)
+            _enable_packet_info(udp)
         self._loop.add_reader(udp, self._read)
 
     def stop_reading(self) -> None:
@@ -80,7 +80,7 @@ class DatagramListener:
         if responder.rate_limit is not None and (ruling := responder.rate_limit.rule(client[0], self._loop.time())) is not Ruling.ANSWER:
             metrics.RATE_LIMITED.inc()
             return responder.core.truncated(message) if ruling is Ruling.SLIP else None
-        outcome = responder.try_answer(message, Transport.UDP, client[0], alone=not self._crowded)
+        outcome = responder.try_respond(message, Transport.UDP, client[0], alone=not self._crowded)
         if outcome is None or isinstance(outcome, bytes):
             return outcome
         responder.defer(outcome, message, Transport.UDP, client[0], partial(self._send_soon, client, source))
@@ -112,7 +112,7 @@ class DatagramListener:
             metrics.SEND_FAILED.inc()
 
 
-def _ask_for_destination(udp: socket.socket) -> None:
+def _enable_packet_info(udp: socket.socket) -> None:
     if udp.family == socket.AF_INET6:
         udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
     else:

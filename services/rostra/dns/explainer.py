@@ -17,7 +17,7 @@ from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind, instance_key
-from rostra.dns.core.explanations import HIDDEN, NO_NAME, Explanation, count_answered, explain, is_askable
+from rostra.dns.core.explanations import HIDDEN, NO_NAME, Explanation, count_resolvable, explain, is_askable
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.responder import Responder, render
 from rostra.errors import Busy, NoPath, PermissionDenied, Timeout, Unavailable
@@ -102,7 +102,7 @@ class Explainer:
             view = View(topic)
         async with self._turn:
             await render((view,), zone.instance)
-            count_answered(view, zone, seen)
+            count_resolvable(view, zone, seen)
             await asyncio.sleep(0)  # for thousands of instances, both this and the first explanation take some milliseconds
             if len(view) and not is_askable(service, settings.datacenter):
                 return Explained([(each, NO_NAME) for each, _ in _find(seen, instances)])
@@ -111,7 +111,7 @@ class Explainer:
                 known = view.get(key)
                 found.append((each, HIDDEN if known is None else explain(known, view, zone, settings)))
             labels = (name, "service", datacenter, settings.domain.strip("."))
-            return Explained(found, ".".join(filter(None, labels)).lower(), zone.service_ttl_s(name), count_answered(view, zone, seen))
+            return Explained(found, ".".join(filter(None, labels)).lower(), zone.service_ttl_s(name), count_resolvable(view, zone, seen))
 
 
 async def _read(reader: Reader, *topics: Topic, settings: DnsSettings) -> Sequence[View]:

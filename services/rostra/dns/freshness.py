@@ -70,6 +70,6 @@ class Freshness:
         return limit_s >= TEN_YEARS_S or contact.last_contact_ms <= limit_s * 1000
 
     @property
-    def answers_at_once(self) -> bool:
+    def can_serve_immediately(self) -> bool:
         """Whether queries may be served from the views as they are, without waiting for the leader."""
         return self.caught_up and self.may_be_stale

@@ -51,7 +51,7 @@ class Lookups(DnsLookups):
 
     async def _query(self, labels: tuple[bytes, ...], qtype: int) -> DnsResult:
         question = dnslib.DNSRecord(q=dnslib.DNSQuestion(dnslib.DNSLabel(labels), qtype), ar=[dnslib.EDNS0(udp_len=_SIZE)])
-        message = await self._responder.answer(bytes(question.pack()), Transport.UDP, _NO_CLIENT)
+        message = await self._responder.respond(bytes(question.pack()), Transport.UDP, _NO_CLIENT)
         if message is None:
             return DnsResult("FORMERR")
         response = dnslib.DNSRecord.parse(message)

@@ -83,22 +83,22 @@ class Recursor:
                 contextlib.suppress(Busy, dns.exception.DNSException, OSError, EOFError),
                 shares.waiting_for(f"recursor {host_port(*server)}", self._settings.max_pending),
             ):
-                response = await self._ask(server, outside)
+                response = await self._query_server(server, outside)
                 if response.rcode() in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
                     return _merged(outside, response)
         return _failed(outside, "no recursor answered")
 
-    async def _ask(self, server: Server, outside: OutsideName) -> dns.message.Message:
+    async def _query_server(self, server: Server, outside: OutsideName) -> dns.message.Message:
         """Returns the response of ``server``. After a truncated response, the query is retried over TCP, unless the client accepts no more
         than ``UDP_SIZE``. If that fails, the truncated response with TC is returned."""
-        query, response = await self._ask_over_udp(server, outside)
+        query, response = await self._query_over_udp(server, outside)
         if response.flags & dns.flags.TC and outside.size > UDP_SIZE:
             host, port = server
             with contextlib.suppress(dns.exception.DNSException, OSError, EOFError):
                 return await dns.asyncquery.tcp(query, host, self._settings.recursor_timeout_s, port)
         return response
 
-    async def _ask_over_udp(self, server: Server, outside: OutsideName) -> tuple[dns.message.Message, dns.message.Message]:
+    async def _query_over_udp(self, server: Server, outside: OutsideName) -> tuple[dns.message.Message, dns.message.Message]:
         """Returns the query that ``server`` understood, and its response. Raises ``Timeout``.
 
         If the server refuses EDNS, or does not respond for half of the time, the query is sent again without EDNS (RFC 6891 section 6.2.2).

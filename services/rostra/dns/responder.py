@@ -122,7 +122,7 @@ class Responder:
         self._distance = distance
         self.core.set_distances(distance if self.core.settings.nearest_first else None)
 
-    def try_answer(self, message: bytes, transport: Transport, client: str, *, alone: bool = True) -> Outcome:
+    def try_respond(self, message: bytes, transport: Transport, client: str, *, alone: bool = True) -> Outcome:
         """Tries to respond without waiting. Returns the response, None if none is due, or what must be fetched first.
 
         The caller must call ``freshness.update`` first, in the same iteration of the event loop. ``alone`` is passed to ``Core.respond``.
@@ -136,17 +136,17 @@ class Responder:
                     return OtherDatacenter(remote.name)
                 _note(outcome, transport, client)
                 return outcome
-        if self.freshness.answers_at_once:
+        if self.freshness.can_serve_immediately:
             outcome = self._respond(message, transport, self._get_view, client, epoch=self.freshness.epoch, alone=alone)
         else:
             outcome = self._respond(message, transport, _no_view, client)
         _note(outcome, transport, client)
         return outcome
 
-    async def answer(self, message: bytes, transport: Transport, client: str) -> bytes | None:
+    async def respond(self, message: bytes, transport: Transport, client: str) -> bytes | None:
         """Returns the response, or None if none is due. Waits for any data that it needs, within the limits of the settings."""
         self.freshness.update()
-        outcome = self.try_answer(message, transport, client)
+        outcome = self.try_respond(message, transport, client)
         if outcome is None or isinstance(outcome, bytes):
             return outcome
         return await self._finish_noted(outcome, message, transport, client, {})
@@ -159,18 +159,18 @@ class Responder:
             return False
         self.pending += 1
         waiting = _Waiting(needed, message, transport, client, send)
-        if not (type(needed) is MissingView and self._ask(waiting, needed)):
+        if not (type(needed) is MissingView and self._start_one_shot_read(waiting, needed)):
             self._start_task(waiting, {})
         return True
 
-    def _ask(self, waiting: _Waiting, missing: MissingView) -> bool:
+    def _start_one_shot_read(self, waiting: _Waiting, missing: MissingView) -> bool:
         """Reads the records from a server without a task, if the response needs only those of one name. Returns whether the read was
         started."""
-        is_simple = len(missing.topics) == 1 and missing.render is None and self.freshness.answers_at_once
+        is_simple = len(missing.topics) == 1 and missing.render is None and self.freshness.can_serve_immediately
         return (
             is_simple
             and not self._awaits_barrier(missing)
-            and self._reader.ask(missing.topics[0], partial(self._on_read_done, waiting, missing))
+            and self._reader.read_once(missing.topics[0], partial(self._on_read_done, waiting, missing))
         )
 
     def _on_read_done(self, waiting: _Waiting, missing: MissingView, result: Reading | RostraError | None) -> None:
@@ -223,7 +223,7 @@ class Responder:
         try:
             response = await self._finish(needed, message, transport, client, here)
         except Exception:
-            response = self._answer_failure(message, transport, client)
+            response = self._internal_error_response(message, transport, client)
         _note(response, transport, client)
         return response
 
@@ -282,7 +282,7 @@ class Responder:
         seed = self.core.new_seed()
         for _ in range(MAX_ROUNDS):
             self.freshness.update()
-            get_view = self._with(here) if self.freshness.answers_at_once else here.get
+            get_view = self._with(here) if self.freshness.can_serve_immediately else here.get
             try:
                 return self.core.resolve(target, get_view, found, cut_off=self.freshness.cut_off and not found, seed=seed)
             except MissingQuery as missing:
@@ -299,7 +299,7 @@ class Responder:
 
     def _awaits_barrier(self, missing: MissingView) -> bool:
         """Whether this process has all the views, and the query waits only because ``first_lookups`` requires a read barrier."""
-        if self.first_lookups is None or missing.render is not None or not self.freshness.answers_at_once:
+        if self.first_lookups is None or missing.render is not None or not self.freshness.can_serve_immediately:
             return False
         return all(self._peek(topic) is not None for topic in missing.topics)
 
@@ -310,7 +310,7 @@ class Responder:
         await self.first_lookups.wait()
         self.freshness.update()
         views = [view for topic in missing.topics if (view := self._peek(topic)) is not None]
-        if len(views) < len(missing.topics) or not self.freshness.answers_at_once:
+        if len(views) < len(missing.topics) or not self.freshness.can_serve_immediately:
             return ()
         for topic in missing.topics:
             self.first_lookups.count(topic, self.freshness.now)
@@ -329,14 +329,14 @@ class Responder:
             return None
         self.freshness.update()
         with self._shares.waiting_for(f"prepared queries of {self.settings.datacenter}", self.settings.max_pending):
-            return await self._queries.run(query, client, self.settings, may_be_stale=self.freshness.answers_at_once)
+            return await self._queries.run(query, client, self.settings, may_be_stale=self.freshness.can_serve_immediately)
 
     def _ready_responder(self, datacenter: str) -> Responder | None:
         """Returns the responder of another datacenter if its views may be used as they are. Raises ``NoPath``."""
         assert self._responder_for is not None
         responder = self._responder_for(datacenter)
         responder.freshness.update()
-        return responder if responder.freshness.answers_at_once else None
+        return responder if responder.freshness.can_serve_immediately else None
 
     async def _forward(self, datacenter: str, message: bytes, transport: Transport, client: str) -> bytes | None:
         assert self._responder_for is not None, "a core that knows other datacenters needs their responders"
@@ -346,7 +346,9 @@ class Responder:
             return self._fail(message, transport, _reason(error), client)
         self.remote_routes.add(message, datacenter)
         responder.freshness.update()
-        outcome = responder._respond(message, transport, responder._get_view if responder.freshness.answers_at_once else _no_view, client)
+        outcome = responder._respond(
+            message, transport, responder._get_view if responder.freshness.can_serve_immediately else _no_view, client
+        )
         return await responder._finish(outcome, message, transport, client, {})
 
     def _respond(
@@ -378,7 +380,7 @@ class Responder:
                 seed=seed,
             )
         except Exception:
-            return self._answer_failure(message, transport, client)
+            return self._internal_error_response(message, transport, client)
         if self._unusable:
             self._report_unusable()
         return outcome
@@ -403,7 +405,7 @@ class Responder:
     def _fail(self, message: bytes, transport: Transport, reason: ExtendedError, client: str) -> bytes | None:
         return self.core.fail(message, transport, reason, recursion=self._recursion.serves(client))
 
-    def _answer_failure(self, message: bytes, transport: Transport, client: str) -> bytes | None:
+    def _internal_error_response(self, message: bytes, transport: Transport, client: str) -> bytes | None:
         """Handles an unexpected exception: returns SERVFAIL for this query, and logs at most one exception a minute."""
         metrics.ERRORS.inc()
         now = asyncio.get_running_loop().time()
@@ -419,7 +421,7 @@ class Responder:
         """
         self.freshness.update()
         consistency, timeout_s = (
-            (Consistency.STALE, None) if self.freshness.answers_at_once else (Consistency.DEFAULT, self.settings.view_timeout_s)
+            (Consistency.STALE, None) if self.freshness.can_serve_immediately else (Consistency.DEFAULT, self.settings.view_timeout_s)
         )
         try:
             reading = await self._reader.read(topics, consistency, timeout_s=timeout_s)

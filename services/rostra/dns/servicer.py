@@ -33,7 +33,7 @@ class DnsServicer(dns_pb2_grpc.DnsServiceServicer):
     async def Query(self, request: dns_pb2.QueryRequest, context: Any) -> dns_pb2.QueryResponse:
         transport = Transport.UDP if request.transport == dns_pb2.DNS_TRANSPORT_UDP else Transport.TCP
         client = _address(request.client) if request.client and context.peer() == IN_PROCESS else _NO_CLIENT
-        response = await self._responder.answer(_question(request), transport, client)
+        response = await self._responder.respond(_question(request), transport, client)
         if response is None:
             raise BadRequest("message is no DNS question", field="message")
         if request.name:

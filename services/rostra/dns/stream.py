@@ -161,17 +161,17 @@ class Connection(asyncio.Protocol):
         return self._buffer[start:end]
 
     def _take(self, message: bytes, *, alone: bool) -> None:
-        outcome = self._responder.try_answer(message, Transport.TCP, self._client, alone=alone)
+        outcome = self._responder.try_respond(message, Transport.TCP, self._client, alone=alone)
         if isinstance(outcome, bytes):
             self._write(outcome)
         elif outcome is None:
             self.close()
-        elif self._responder.defer(outcome, message, Transport.TCP, self._client, self._answered):
+        elif self._responder.defer(outcome, message, Transport.TCP, self._client, self._on_deferred_response):
             self._waiting += 1
         elif (refusal := self._responder.refuse_as_busy(message, Transport.TCP, self._client)) is not None:
             self._write(refusal)
 
-    def _answered(self, response: bytes | None) -> None:
+    def _on_deferred_response(self, response: bytes | None) -> None:
         if response is not None:
             self._write(response)
         self._waiting -= 1

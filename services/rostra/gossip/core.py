@@ -493,9 +493,9 @@ class Core:
         self.serf.user_event(name, payload, coalesce=coalesce)
         self._forward_events(now)
 
-    def ask(self, request: QueryRequest, now: float) -> QueryKey:
-        """Sends a query to every member. ``QueryAcked``, ``QueryAnswered`` and finally ``QueryClosed`` follow, with the returned key."""
-        key = self.serf.ask(request, now)
+    def send_query(self, request: QueryRequest, now: float) -> QueryKey:
+        """Sends a query to every member. ``QueryAcked``, ``QueryResponded`` and finally ``QueryClosed`` follow, with the returned key."""
+        key = self.serf.send_query(request, now)
         self._forward_events(now)
         return key
 

@@ -62,7 +62,7 @@ class Surroundings(Protocol):
     def population(self) -> int:
         """The number of alive members."""
 
-    def attempted(self, answered: bool) -> None:
+    def attempted(self, succeeded: bool) -> None:
         """Records the result of an attempt with the configured addresses."""
 
     def seek_unheard(self) -> None:
@@ -103,7 +103,7 @@ class PoolDiscovery:
             if all(each.error for each in results):
                 problems = "; ".join(f"{each.address}: {each.error}" for each in results)
                 raise Unavailable(f"could not join the {self._pool.upper()} pool: {problems}")
-            self._tried(answered=True)
+            self._tried(succeeded=True)
         returning = asyncio.create_task(self._return(search), name=f"gossip {self._pool}: known peers")
         try:
             if search.retry is not None:
@@ -136,10 +136,10 @@ class PoolDiscovery:
                     _log.warning("no server is alive, and the join failed", extra={"pool": self._pool, "error": problems})
                 pause_s = min(max(2 * pause_s, FIRST_RETRY_S), longest_s)
 
-    def _tried(self, answered: bool) -> None:
-        self._is_led |= answered
+    def _tried(self, succeeded: bool) -> None:
+        self._is_led |= succeeded
         self._first_attempt.set()
-        self._around.attempted(answered)
+        self._around.attempted(succeeded)
 
     async def _return(self, search: DiscoverySettings) -> bool:
         """Rejoins the peers of the last run, and returns whether this member is back in its pool.

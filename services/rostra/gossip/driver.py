@@ -206,7 +206,7 @@ class Driver:
         self.counters["streams_accepted"] += 1
         try:
             async with asyncio.timeout(self._core.config.timing.stream_timeout_s):
-                if (response := await self._answer(reader)) is not None:
+                if (response := await self._handle_request(reader)) is not None:
                     await _write(writer, response)
         except TimeoutError:
             self.counters["streams_timed_out"] += 1
@@ -214,7 +214,7 @@ class Driver:
         except OSError:
             self.counters["streams_broken"] += 1
 
-    async def _answer(self, reader: asyncio.StreamReader) -> bytes | None:
+    async def _handle_request(self, reader: asyncio.StreamReader) -> bytes | None:
         try:
             message = await self._read_message(reader, StreamDecoder(self._envelope, dialled=True))
             if message is None:

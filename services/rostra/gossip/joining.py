@@ -102,7 +102,7 @@ async def join_persistently(
     pool: str,
     rng: random.Random,
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
-    on_attempt: Callable[[bool], None] = lambda answered: None,
+    on_attempt: Callable[[bool], None] = lambda succeeded: None,
 ) -> None:
     """Retries until one address is joined, with exponential backoff up to ``interval_s``. Jitter keeps a fleet that starts at the same time
     from also retrying at the same time. The short early intervals add attempts: they do not shorten the total time before giving up."""

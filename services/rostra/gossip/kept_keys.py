@@ -20,15 +20,15 @@ from rostra.gossip.wire.keyring import encode_key
 
 BEHIND: Final = "it has not fetched the keys yet"
 
-AskCatalog = Callable[[Callable[[aio.Channel], Awaitable[SecretsStatus]]], Awaitable[SecretsStatus]]
+CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[SecretsStatus]]], Awaitable[SecretsStatus]]
 
 
 class KeptKeys:
-    """The gossip keys in the Raft log. ``ask_catalog`` calls its argument with a channel to a catalog. The LAN and WAN pools have the same
+    """The gossip keys in the Raft log. ``call_catalog`` calls its argument with a channel to a catalog. The LAN and WAN pools have the same
     keys, so ``pool`` only selects which members are counted."""
 
-    def __init__(self, ask_catalog: AskCatalog) -> None:
-        self._ask_catalog = ask_catalog
+    def __init__(self, call_catalog: CallCatalog) -> None:
+        self._call_catalog = call_catalog
         self._changing = asyncio.Lock()  # a caller may change both pools concurrently; the second change then finds nothing to do
 
     async def are_in_log(self) -> bool:
@@ -48,12 +48,12 @@ class KeptKeys:
 
     async def change_key(self, action: KeyAction, key: bytes, pool: str) -> KeyringResult:
         async with self._changing:
-            members = _living(await self._ask_catalog(lambda channel: SecretsClient(channel).change_key(action, key)), pool)
+            members = _living(await self._call_catalog(lambda channel: SecretsClient(channel).change_key(action, key)), pool)
         errors = {member.name: BEHIND for member in members if not member.has_keys}
         return KeyringResult(len(members), len(members) - len(errors), errors, {}, {}, {})
 
     async def _status(self) -> SecretsStatus:
-        return await self._ask_catalog(lambda channel: SecretsClient(channel).status())
+        return await self._call_catalog(lambda channel: SecretsClient(channel).status())
 
 
 def _living(status: SecretsStatus, pool: str) -> Sequence[Follower]:

@@ -42,13 +42,13 @@ class PoolLog:
         self._pool = pool
         self._own_name = own_name
         self._allowance = float(_BURST_LINES)
-        self._asked_at = 0.0
+        self._refilled_at = 0.0
         self._suppressed = 0
         self._warned_of_consul = False
 
     def write(self, event: CoreEvent, now: float) -> None:
-        self._allowance = min(_BURST_LINES, self._allowance + (now - self._asked_at) * _LINES_PER_S)
-        self._asked_at = now
+        self._allowance = min(_BURST_LINES, self._allowance + (now - self._refilled_at) * _LINES_PER_S)
+        self._refilled_at = now
         if self._allowance < 1:
             self._suppressed += 1
             return

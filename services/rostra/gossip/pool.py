@@ -43,7 +43,7 @@ from rostra.gossip.query_run import KeyringResult, QueryRun, collect_key_respons
 from rostra.gossip.restored import TAKE_OVER_S
 from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
 from rostra.gossip.serf.key_queries import KeyOperation
-from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryKey, QueryRequest
+from rostra.gossip.serf.queries import QueryAcked, QueryClosed, QueryKey, QueryRequest, QueryResponded
 from rostra.gossip.serf.query_responses import KeyChangeRequested
 from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.storage import KnownPeers, PoolStorage
@@ -145,7 +145,7 @@ class Pool:
         self._changes: Feed[MemberChange] = Feed()
         self._user_events: Feed[UserEvent] = Feed()
         self._exchanges: dict[int, asyncio.Future[str]] = {}
-        self._asked: dict[QueryKey, QueryRun] = {}
+        self._open_queries: dict[QueryKey, QueryRun] = {}
         self._left = asyncio.Event()
         self._persistence = Persistence(config.pool, config.storage, self._known_peers)
         self._key_changes = KeyChanges(self._persistence, self._finish_key_change)
@@ -401,8 +401,8 @@ class Pool:
         """Sends a query to every member. Iterate over the result for the responses."""
         if self._core.is_finished:  # its timers have stopped, so the query would never time out
             raise NotReady(f"this node has left the {self.config.pool.upper()} pool")
-        key = self._driver.command(lambda now: self._core.ask(request, now))
-        run = self._asked[key] = QueryRun()
+        key = self._driver.command(lambda now: self._core.send_query(request, now))
+        run = self._open_queries[key] = QueryRun()
         return run
 
     async def change_keys(
@@ -412,9 +412,9 @@ class Pool:
         the change."""
         if self._own_keyring().is_private and not only:
             raise Conflict("the servers keep the gossip keys of this cluster, and they do not travel in gossip")
-        asked = set(only) or {member.name for member in self.members() if member.status is MemberStatus.ALIVE}
+        expected = set(only) or {member.name for member in self.members() if member.status is MemberStatus.ALIVE}
         request = QueryRequest(operation.value, encode_serf(KeyRequest(key=key)), relay_factor=relay_factor, only=only)
-        return await collect_key_responses(self.query(request), asked)
+        return await collect_key_responses(self.query(request), expected)
 
     async def set_keys(self, keys: Sequence[bytes]) -> None:
         """Stores and uses these keys, primary first. From now on, this member ignores Serf's key queries, and broadcasts none."""
@@ -460,9 +460,9 @@ class Pool:
         finally:
             del self._exchanges[number]
 
-    def attempted(self, answered: bool) -> None:
+    def attempted(self, succeeded: bool) -> None:
         """Records the result of a join with configured addresses, or with addresses that an operator gave."""
-        self._settle_cluster(is_led=answered)
+        self._settle_cluster(is_led=succeeded)
 
     def seek_unheard(self) -> None:
         """Pings some members of the last run that have not been seen in this one, and joins those that respond."""
@@ -580,11 +580,11 @@ class Pool:
                 case UserEvent():
                     self._user_events.publish(event)
                     self._persistence.on_change()
-                case QueryAcked(key=key) | QueryAnswered(key=key):
-                    if (run := self._asked.get(key)) is not None:
+                case QueryAcked(key=key) | QueryResponded(key=key):
+                    if (run := self._open_queries.get(key)) is not None:
                         run.put(event)
                 case QueryClosed(key=key):
-                    if (run := self._asked.pop(key, None)) is not None:
+                    if (run := self._open_queries.pop(key, None)) is not None:
                         run.put(event)
                 case ExchangeDone(exchange=exchange, error=error):
                     if (waiting := self._exchanges.get(exchange)) is not None and not waiting.done():

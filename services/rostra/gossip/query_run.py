@@ -9,11 +9,11 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryEvent
+from rostra.gossip.serf.queries import QueryAcked, QueryClosed, QueryEvent, QueryResponded
 from rostra.gossip.wire.errors import WireError
 from rostra.gossip.wire.serf_messages import KeyResponse, decode_query_payload
 
-Response: TypeAlias = QueryAcked | QueryAnswered
+Response: TypeAlias = QueryAcked | QueryResponded
 
 
 class QueryRun(AsyncIterator[Response]):
@@ -55,7 +55,7 @@ async def collect_key_responses(run: QueryRun, members: Collection[str]) -> Keyr
     primary_keys: Counter[str] = Counter()
     responses = 0
     async for reply in run:
-        if not isinstance(reply, QueryAnswered):
+        if not isinstance(reply, QueryResponded):
             continue
         responses += 1
         silent.discard(reply.responder)
@@ -73,7 +73,7 @@ async def collect_key_responses(run: QueryRun, members: Collection[str]) -> Keyr
     return KeyringResult(len(members), responses, errors, messages, dict(keys), dict(primary_keys))
 
 
-def _key_response(reply: QueryAnswered) -> KeyResponse:
+def _key_response(reply: QueryResponded) -> KeyResponse:
     try:
         response = decode_query_payload(reply.payload)
     except WireError as error:

@@ -21,7 +21,7 @@ from rostra.gossip.feed import FeedSubscription
 from rostra.gossip.network_faults import other_source
 from rostra.gossip.pool import Pool
 from rostra.gossip.serf.conflict import known_member
-from rostra.gossip.serf.queries import QueryAnswered, QueryRequest
+from rostra.gossip.serf.queries import QueryRequest, QueryResponded
 from rostra.gossip.serf.query_responses import CONFLICT_QUERY
 from rostra.gossip.wire import limits
 from rostra.gossip.wire.filters import TagFilter
@@ -29,7 +29,7 @@ from rostra.gossip.wire.filters import TagFilter
 log = logging.getLogger("rostra.gossip")
 
 _FLOOD_INTERVAL_S: Final = 60.0
-_ASK_SERVERS_S: Final = 2.0
+_QUERY_TIMEOUT_S: Final = 2.0
 _WAN_PORT_TAG: Final = "wan_join_port"
 
 
@@ -68,8 +68,8 @@ async def is_known_to_servers(pool: Pool, name: str) -> bool:
     if not silent or len(name.encode()) > limits.NAME_BYTES:
         return False
     only_servers = TagFilter(tag=ROLE_TAG, expression=f"^{SERVER_ROLE}$")
-    async for response in pool.query(QueryRequest(CONFLICT_QUERY, name.encode(), (only_servers,), timeout_s=_ASK_SERVERS_S)):
-        if isinstance(response, QueryAnswered) and known_member(response.payload) is not None:
+    async for response in pool.query(QueryRequest(CONFLICT_QUERY, name.encode(), (only_servers,), timeout_s=_QUERY_TIMEOUT_S)):
+        if isinstance(response, QueryResponded) and known_member(response.payload) is not None:
             return True
         silent.discard(response.responder)
         if not silent:

@@ -59,7 +59,7 @@ def pointed_to(agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
     before = {client: (client._http._settings, client._http._tls, client._http._token) for client in found}
     for client, (old, _, _) in before.items():
         new = copy.copy(old)
-        new.address, new.agent, new._environ = agent.http_address, settings.Agent(agent.url, is_tls_asked_for=False), variables
+        new.address, new.agent, new._environ = agent.http_address, settings.Agent(agent.url, is_tls_required=False), variables
         _move(client, new, None, new.read_token())
     try:
         yield

@@ -24,7 +24,7 @@ class JsonResponse:
         return json.loads(self.text)
 
 
-def ask(
+def send_request(
     address: tuple[str, int], method: str, path: str, body: object = None, *, token: str = "", within_s: float = LIMIT_S
 ) -> JsonResponse:
     """Returns the response, whatever its status. Raises ``OSError`` if there is none in time."""

@@ -62,7 +62,7 @@ class _Lane(msgspec.Struct, Generic[T]):
     number: int = 0
     """The number of the barrier in flight, or 0 if there is none."""
     sent_at: int = 0
-    asked_at: float = 0.0
+    in_flight_since: float = 0.0
     """The time at which that barrier was sent."""
     retry_at: float = 0.0
 
@@ -107,19 +107,19 @@ class Barriers(Generic[T]):
                 lane.close_batch()
                 self._last_number += 1
                 lane.number, lane.sent_at = self._last_number, next(self._positions)
-                lane.asked_at, timeout_s = now, max(0.0, lane.in_flight[-1].deadline - now)
+                lane.in_flight_since, timeout_s = now, max(0.0, lane.in_flight[-1].deadline - now)
                 served = sum(batch.requests for batch in lane.in_flight)
                 return BarrierRequest(lane.number, lane.consistency, timeout_s), served
         return None
 
-    def at_once(self, consistency: Consistency, ask: Callable[[Consistency], int]) -> Barrier | None:
+    def at_once(self, consistency: Consistency, get_index: Callable[[Consistency], int]) -> Barrier | None:
         """Returns a barrier for requests that have already arrived, without sending a message.
 
-        ``ask`` is called synchronously. It returns the index that the server has reached, or 0 if the server must contact other servers
-        first. In that case this method returns None, and the caller must use ``join``.
+        ``get_index`` is called synchronously. It returns the index that the server has reached, or 0 if the server must contact other
+        servers first. In that case this method returns None, and the caller must use ``join``.
         """
         sent_at = next(self._positions)
-        index = ask(consistency)
+        index = get_index(consistency)
         if not index:
             return None
         self.leaderless = False
@@ -180,9 +180,9 @@ class Barriers(Generic[T]):
         return min((batch.deadline for batch in batches), default=None)
 
     @property
-    def asked_at(self) -> float | None:
+    def in_flight_since(self) -> float | None:
         """Time at which the older of the barriers in flight was sent."""
-        return min((lane.asked_at for lane in self._lanes.values() if lane.number), default=None)
+        return min((lane.in_flight_since for lane in self._lanes.values() if lane.number), default=None)
 
     @property
     def depth(self) -> int:

@@ -18,7 +18,7 @@ not fail if there is no catalog: it searches for one until cancelled. Call all m
 - ``peek`` is the fast path for stale reads: synchronous, no task, and no allocation except the ``Reading``. It returns None if the hub does
   not have a topic; ``read`` then fetches it. The first reads of one service or node are one-shot reads, or direct calls to a catalog in
   this process. All other reads subscribe to their topics.
-- ``Hub.ask`` starts a one-shot read with a callback instead of a task. The request carries its consistency, so it needs no separate
+- ``Hub.read_once`` starts a one-shot read with a callback instead of a task. The request carries its consistency, so it needs no separate
   barrier. The first response for a name is not a full view yet (``rostra.views.one_shot_view``).
 - ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that serve many
   default reads in one callback. ``barrier_at_once`` is a shortcut if the leader is on this host.
@@ -82,7 +82,7 @@ from rostra.views.view import View
 
 FIRST_SNAPSHOT_S: Final = 1.0
 """How long a stale read waits for a topic that the hub has never had."""
-ASK_S: Final = 2.5
+ONE_SHOT_TIMEOUT_S: Final = 2.5
 """How long a stale read waits for one service or node. That is enough time to try two other servers."""
 RECALL_S: Final = (1.5, 0.5)
 """How long a stale read waits before it falls back to a cached response, provided that the other servers were tried. The first value
@@ -169,7 +169,7 @@ class Hub:
         agreement = Agreement(access, f"{role} of node {identity.name}", upstreams, self.callers, self._drop_views)
         self._watch_driver.on_hello, self._watch_driver.on_open = agreement.accept, agreement.follow
         self._write_driver.on_hello = agreement.check
-        self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.asked_at)
+        self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.in_flight_since)
         self._one_shot_reads = OneShotReads(self._watch_driver, self._reading_of, self._go_on)
         self._written = 0
         """The highest log index of any write made by this process."""
@@ -214,7 +214,7 @@ class Hub:
     @property
     def is_wired(self) -> bool:
         """Whether a configured or discovered catalog has responded. A fallback does not count, because it would hide a wrong address."""
-        return self.ready and (self.home is None or self.home.has_answered)
+        return self.ready and (self.home is None or self.home.has_responded)
 
     @property
     def is_away(self) -> bool:
@@ -363,15 +363,15 @@ class Hub:
         view = subscriptions.read_in_process(name, self._in_process_topics, now)
         return None if view is None else self._reading((view,), barrier)
 
-    def ask(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
+    def read_once(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
         name, now = self._resolver.name_of(topic), self._loop.time()
-        if name is None or not self._can_ask(name, now):
+        if name is None or not self._can_read_once(name, now):
             return False
         if consistency is Consistency.STALE or self._needs_no_barrier:
             self._start_one_shot_read(name, on_done, consistency, None, now, self.hold_s)
             return True
         try:
-            self.barrier(consistency).add_done_callback(partial(self._ask_after, name, on_done, now))
+            self.barrier(consistency).add_done_callback(partial(self._read_after_barrier, name, on_done, now))
         except RostraError as error:
             self._loop.call_soon(on_done, error)
         return True
@@ -381,7 +381,7 @@ class Hub:
             with contextlib.suppress(Busy):  # the read reports it
                 self._find(name, self._loop.time())
 
-    def _can_ask(self, name: Topic, now: float) -> bool:
+    def _can_read_once(self, name: Topic, now: float) -> bool:
         """Whether a one-shot read is possible and needed: the hub has a server that does not lag, and no loaded view of the topic."""
         if not self._watch_driver.upstream or self._subscriptions.history.awaited or self._one_shot_reads.is_stopped:
             return False
@@ -390,7 +390,7 @@ class Hub:
     @property
     def _needs_no_barrier(self) -> bool:
         """Whether a one-shot read can carry its consistency. With an in-process catalog, a barrier and a direct call cost less."""
-        return self._watch_driver.answers_fresh and not self._reads_in_process
+        return self._watch_driver.supports_fresh_one_shot_reads and not self._reads_in_process
 
     @property
     def _reads_in_process(self) -> bool:
@@ -400,10 +400,10 @@ class Hub:
         self, name: Topic, on_done: ReadCallback, consistency: Consistency, barrier: Barrier | None, began: float, timeout_s: float
     ) -> None:
         since = self._subscriptions.position()
-        asked = self._subscriptions.ask(name, self._loop.time(), consistency if barrier is None else Consistency.STALE)
-        self._one_shot_reads.add(OneShotRead(asked, consistency, barrier, on_done, since, began, timeout_s))
+        subscription = self._subscriptions.request_once(name, self._loop.time(), consistency if barrier is None else Consistency.STALE)
+        self._one_shot_reads.add(OneShotRead(subscription, consistency, barrier, on_done, since, began, timeout_s))
 
-    def _ask_after(self, name: Topic, on_done: ReadCallback, began: float, reached: asyncio.Future[Barrier]) -> None:
+    def _read_after_barrier(self, name: Topic, on_done: ReadCallback, began: float, reached: asyncio.Future[Barrier]) -> None:
         """Continues a one-shot read when its barrier is done, and passes the result or the error to ``on_done``."""
         try:
             barrier = reached.result()
@@ -417,17 +417,17 @@ class Hub:
 
     def _reading_of(self, one_shot: OneShotRead) -> Reading | None:
         """Returns the result of a one-shot read, or None if no response that is fresh enough has arrived."""
-        asked, barrier, consistency = one_shot.asked, one_shot.barrier, one_shot.consistency
+        subscription, barrier, consistency = one_shot.subscription, one_shot.barrier, one_shot.consistency
         if barrier is not None or consistency is Consistency.STALE:
-            return self._answer_since(one_shot.since, asked, barrier) or self.peek((asked.topic,), barrier)
-        if asked.answered_at <= one_shot.since or asked.answered_as is not consistency:
+            return self._response_since(one_shot.since, subscription, barrier) or self.peek((subscription.topic,), barrier)
+        if subscription.response_seq <= one_shot.since or subscription.response_consistency is not consistency:
             return None
         self._watch_driver.count_fresh_response(consistency)
-        return Reading((asked.view,), self._watch_driver.contact, consistency)
+        return Reading((subscription.view,), self._watch_driver.contact, consistency)
 
     async def _go_on(self, one_shot: OneShotRead) -> Reading:
         """Completes a one-shot read whose response is late or not fresh enough, with the timeouts and fallbacks of ``read``."""
-        topics, barrier, consistency = (one_shot.asked.topic,), one_shot.barrier, one_shot.consistency
+        topics, barrier, consistency = (one_shot.subscription.topic,), one_shot.barrier, one_shot.consistency
         if reading := self._reading_of(one_shot):
             return reading
         if consistency is Consistency.STALE:
@@ -436,12 +436,12 @@ class Hub:
         if barrier is not None:
             return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier, one_shot)
         reached = self.barrier(consistency)  # distinguishes a distant server from one that is silent or has no leader
-        if self._subscriptions.is_open(one_shot.asked):
-            coming = self._watch_driver.coming(one_shot.asked)
+        if self._subscriptions.is_open(one_shot.subscription):
+            coming = self._watch_driver.coming(one_shot.subscription)
             try:
                 await asyncio.wait((reached, coming), timeout=deadline - self._loop.time(), return_when=asyncio.FIRST_COMPLETED)
             finally:
-                self._watch_driver.forget_coming(one_shot.asked, coming)
+                self._watch_driver.forget_coming(one_shot.subscription, coming)
             if coming.done():
                 coming.result()
             if reading := self._reading_of(one_shot):
@@ -455,7 +455,7 @@ class Hub:
     async def _read_name(self, topics: Sequence[Topic], consistency: Consistency, timeout_s: float) -> Reading | None:
         """Returns the response to a one-shot read that carries its consistency, or None if the read needs a barrier."""
         name, now = self._name_in(topics), self._loop.time()
-        if name is None or timeout_s < 2 * LATE_S or not (self._needs_no_barrier and self._can_ask(name, now)):
+        if name is None or timeout_s < 2 * LATE_S or not (self._needs_no_barrier and self._can_read_once(name, now)):
             return None
         result: asyncio.Future[Reading | RostraError | None] = self._loop.create_future()
         self._start_one_shot_read(
@@ -558,7 +558,7 @@ class Hub:
         longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
         if reading := await self._reloaded(topics, self._loop.time() + longest_s):
             return reading
-        if (name := self._name_in(topics)) is not None and (reading := await self._ask_or_recall(name, timeout_s, one_shot)):
+        if (name := self._name_in(topics)) is not None and (reading := await self._read_once_or_cached(name, timeout_s, one_shot)):
             return reading
         if timeout_s is None and self.upstream and all(topic.kind in KEYS_AND_SESSIONS for topic in topics):
             longest_s = max(longest_s, self.hold_s)  # they may be large, or wait behind thousands of others
@@ -613,7 +613,7 @@ class Hub:
                         if barrier is not None:
                             if (name := self._name_in(topics)) is None:
                                 await self._live(topics, pins)
-                            elif reading := await self._ask(name, barrier, pins, one_shot):
+                            elif reading := await self._request_once(name, barrier, pins, one_shot):
                                 return reading
                             if reading := self.peek(topics, barrier):
                                 return reading
@@ -625,35 +625,35 @@ class Hub:
                     raise ViewLate from None
                 raise self._watch_driver.no_leader_error() from None
 
-    async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins, one_shot: OneShotRead | None) -> Reading | None:
+    async def _request_once(self, name: Topic, barrier: Barrier | None, pins: Pins, one_shot: OneShotRead | None) -> Reading | None:
         """Sends a one-shot read and returns its response. If ``one_shot`` is still pending, waits for it instead of sending another.
 
         Returns None if the topic was subscribed instead and is now live, or if the barrier belongs to another stream.
         """
         subscriptions = self._subscriptions
-        if one_shot is not None and subscriptions.is_open(one_shot.asked):
-            since, asked = one_shot.since, pins.add(one_shot.asked)
+        if one_shot is not None and subscriptions.is_open(one_shot.subscription):
+            since, subscription = one_shot.since, pins.add(one_shot.subscription)
         else:
-            since, asked = subscriptions.position(), pins.add(subscriptions.ask(name, self._loop.time()))
+            since, subscription = subscriptions.position(), pins.add(subscriptions.request_once(name, self._loop.time()))
         try:
-            await self._watch_driver.live(asked)
+            await self._watch_driver.live(subscription)
         except asyncio.CancelledError:
-            if asked.is_one_shot:
-                pins.remove(asked)
-                subscriptions.give_up(asked)
+            if subscription.is_one_shot:
+                pins.remove(subscription)
+                subscriptions.give_up(subscription)
             raise
-        return self._answer_since(since, asked, barrier)
+        return self._response_since(since, subscription, barrier)
 
-    def _answer_since(self, since: int, asked: TopicSubscription, barrier: Barrier | None) -> Reading | None:
+    def _response_since(self, since: int, subscription: TopicSubscription, barrier: Barrier | None) -> Reading | None:
         """Returns the one-shot response if its request was sent after the sequence number ``since``, otherwise None."""
-        is_fresh = asked.answered_at > since and (barrier is None or self._subscriptions.is_of_stream(barrier))
-        return self._reading((asked.view,), barrier) if is_fresh else None
+        is_fresh = subscription.response_seq > since and (barrier is None or self._subscriptions.is_of_stream(barrier))
+        return self._reading((subscription.view,), barrier) if is_fresh else None
 
-    async def _ask_or_recall(self, name: Topic, timeout_s: float | None, one_shot: OneShotRead | None) -> Reading | None:
+    async def _read_once_or_cached(self, name: Topic, timeout_s: float | None, one_shot: OneShotRead | None) -> Reading | None:
         """Serves a stale read of one service or node. If no server responds, returns the cached response, or raises ``NotReady``."""
         loop, driver = self._loop, self._failover_driver
         began = loop.time() if one_shot is None else one_shot.began
-        end = began + (ASK_S if timeout_s is None else min(ASK_S, timeout_s))
+        end = began + (ONE_SHOT_TIMEOUT_S if timeout_s is None else min(ONE_SHOT_TIMEOUT_S, timeout_s))
 
         def is_exhausted() -> bool:
             """Whether no other server would respond. If the current one lags, the hub has found none that lags less."""
@@ -673,15 +673,15 @@ class Hub:
             while (step_s := min(left_s(), self._limits.timeout_s / 2)) > 0:
                 yield step_s + 0.001
 
-        is_answered = False
+        has_response = False
         if left_s() > 0:
             with Pins() as pins, contextlib.suppress(TimeoutError):
                 async with timeout_in_steps(steps_s()):
-                    reading = await self._ask(name, None, pins, one_shot) or self.peek((name,))
+                    reading = await self._request_once(name, None, pins, one_shot) or self.peek((name,))
                     if reading or not self._subscriptions.history.awaited:
                         return reading
-                    is_answered = True  # from a lagging server, whose response only counts as a cached one
-        if (is_answered or is_exhausted()) and (reading := self._recall(name)):
+                    has_response = True  # from a lagging server, whose response only counts as a cached one
+        if (has_response or is_exhausted()) and (reading := self._recall(name)):
             return reading
         raise NotReady("no catalog has answered yet")
 

@@ -18,7 +18,7 @@ RECORD_BYTES: Final = 1500
 T = TypeVar("T")
 
 
-def answer_size(entries: Sequence[Entry], packed_bytes: int = 0) -> int:
+def estimate_response_size(entries: Sequence[Entry], packed_bytes: int = 0) -> int:
     """Estimates the memory of a response without visiting its records, which ``weight`` does. ``packed_bytes`` is their size in the
     message, or 0 if they are shared with the catalog in this process."""
     return RECORD_BYTES * len(entries) + 4 * packed_bytes

@@ -72,7 +72,7 @@ class Reader(Protocol):
         list if that can serve the lookup, otherwise the view of ``topic``."""
         ...
 
-    def ask(self, topic: Topic, on_done: ReadCallback) -> bool:
+    def read_once(self, topic: Topic, on_done: ReadCallback) -> bool:
         """Starts a stale read of one service or node without a task, after ``peek`` has returned None. Calls ``on_done`` once, in a later
         callback of the event loop. Returns False, and does nothing, if the caller has to use ``read``."""
         ...
@@ -107,7 +107,7 @@ class BarrierReader(Reader, Protocol):
         """Returns the views if ``barrier``, which was reached, covers them all. Otherwise returns None; call ``read`` then."""
         ...
 
-    def ask(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
+    def read_once(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
         """Starts a read of one service or node that is as fresh as ``consistency`` demands; the caller needs no barrier and no ``peek``.
         Returns False if the name is subscribed, or if no server is available now."""
         ...

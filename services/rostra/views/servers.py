@@ -65,20 +65,20 @@ class Servers(ServerChoice):
                 return await self._views.connected()
         raise self._views.no_leader_error()
 
-    async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
+    async def call_with_retries(self, attempt: Attempt[T], repeat: Repeat) -> T:
         """Calls ``attempt`` until a catalog responds, for up to ``hold_s``. Meanwhile the hub fails over if its catalog stops."""
         try:
-            response = await self._ask(attempt, repeat)
+            response = await self._call_with_retries(attempt, repeat)
         except RostraError as error:
             count_request(error)
             raise
         count_request()
         return response
 
-    async def _ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
+    async def _call_with_retries(self, attempt: Attempt[T], repeat: Repeat) -> T:
         self._views.use()
         if repeat is Repeat.AT_EACH_SERVER:
-            return await self._ask_each(attempt)
+            return await self._try_each_server(attempt)
         clock = asyncio.get_running_loop().time
         end = clock() + self.hold_s
         back_off, may_be_done = None, False
@@ -118,7 +118,7 @@ class Servers(ServerChoice):
     async def catch_up(self, index: int) -> None:
         await self._views.caught_up(index, timeout_s=CATCH_UP_S)
 
-    async def _ask_each(self, attempt: Attempt[T]) -> T:
+    async def _try_each_server(self, attempt: Attempt[T]) -> T:
         """Tries each server once, until one responds. The hub's current catalog comes first, even if gossip no longer lists it. If it falls
         silent, the request moves on to the others."""
         catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.upstream)
@@ -128,14 +128,14 @@ class Servers(ServerChoice):
             catalogs = [self._views.home.in_use.upstream]
         connection = self._views.connection if len(catalogs) > 1 else None
 
-        def ask(catalog: Upstream) -> Awaitable[T]:
+        def call(catalog: Upstream) -> Awaitable[T]:
             response = attempt(catalog.channel, self.hold_s)
             if connection is not None and connection.upstream.address == catalog.address:
                 return connection.follow(response, Reason.SILENT)
             return response
 
         try:
-            return await ask_in_turn(catalogs, ask, NoServers(self._catalogs.sought()))
+            return await try_in_turn(catalogs, call, NoServers(self._catalogs.sought()))
         except Unavailable as error:
             raise _for_clients(error) from None
 
@@ -146,13 +146,13 @@ class Servers(ServerChoice):
                 await asyncio.shield(self._views.barrier(Consistency.DEFAULT))
 
 
-async def ask_in_turn(servers: Iterable[Server], ask: Callable[[Server], Awaitable[T]], no_servers: RostraError) -> T:
+async def try_in_turn(servers: Iterable[Server], call: Callable[[Server], Awaitable[T]], no_servers: RostraError) -> T:
     """Calls each server in turn and returns the first response. Raises the last error, or ``no_servers`` if there are none. A connection
     failure does not replace an error that another server returned."""
     error = no_servers
     for server in servers:
         try:
-            return await ask(server)
+            return await call(server)
         except Unavailable as failure:
             if error is no_servers or not isinstance(failure, NotConnected):
                 error = failure

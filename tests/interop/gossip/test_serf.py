@@ -14,7 +14,7 @@ from rostra.agent.process import innermost
 from rostra.common.model.members import MemberStatus
 from rostra.errors import Conflict
 from rostra.gossip.serf.key_queries import KeyOperation
-from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryRequest
+from rostra.gossip.serf.queries import QueryAcked, QueryRequest, QueryResponded
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.filters import TagFilter
 from rostra.gossip.wire.keyring import encode_key
@@ -152,7 +152,7 @@ async def test_queries_cross_both_ways_with_filters_and_relays(cluster: Cluster)
     await ours.join([first.address])
     await until(lambda: second.sees("ours", "alive"), 10, "second sees us")
 
-    async def ask(request: QueryRequest) -> list[QueryAcked | QueryAnswered]:
+    async def ask(request: QueryRequest) -> list[QueryAcked | QueryResponded]:
         return [response async for response in ours.query(request)]
 
     timeout_s = stretched(3)  # each query lasts this long, so they run at the same time
@@ -162,7 +162,7 @@ async def test_queries_cross_both_ways_with_filters_and_relays(cluster: Cluster)
         first.run("query", f"-timeout={timeout_s:.0f}s", "-relay-factor=1", "-node=ours", "load", "please"),
     )
     assert {response.responder for response in responses if isinstance(response, QueryAcked)} == {"first", "second", "ours"}
-    texts = {response.responder: response.payload for response in responses if isinstance(response, QueryAnswered)}
+    texts = {response.responder: response.payload for response in responses if isinstance(response, QueryResponded)}
     assert texts == {"first": b"first says hello", "second": b"second says hello"}
     assert [response.responder for response in chosen] == ["second"]
 

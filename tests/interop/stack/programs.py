@@ -45,7 +45,7 @@ WEB_JOB: Final = Path(__file__).with_name("web.nomad").read_text()
 
 def recipe(program: str, agent: str = AGENT, token: str = "") -> Recipe:
     """What ``rostra grant -program`` prints, with this token."""
-    found = recipe_of(program, {}, Agent(agent, is_tls_asked_for=False))
+    found = recipe_of(program, {}, Agent(agent, is_tls_required=False))
     return found._replace(settings=found.settings.replace(PLACEHOLDER, token))
 
 

@@ -17,7 +17,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.exchange import Renew, send_request
 from rostra.agent.admission.proof import signed
 from rostra.agent.tls.authority import KeyPair, make_certificate, public_part
 from rostra.common.net.client_tls import client_context
@@ -165,7 +165,9 @@ def test_a_servers_directory_gives_everything_until_the_authority_is_changed(sit
         report = Renew("server", public_part(shown).decode(), token, epoch=0)
         trust = client_context(authorities=stolen.certificate.decode())
         try:
-            response = asyncio.run(ask(f"{server.host}:{site.admission_port}", trust, "server.dc1.consul", partial(request, report)))
+            response = asyncio.run(
+                send_request(f"{server.host}:{site.admission_port}", trust, "server.dc1.consul", partial(request, report))
+            )
         except PermissionDenied:
             return False
         return response.heritage is not None

@@ -11,7 +11,7 @@ import grpc
 import httpx
 import pytest
 
-from rostra.agent.admission.exchange import AdmitLink, ask
+from rostra.agent.admission.exchange import AdmitLink, send_request
 from rostra.agent.tls.authority import key_digest, make_key, public_part, read_public_key
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.admission.invitation import read_link_invitation
@@ -64,7 +64,7 @@ class DirectReader:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         request = AdmitLink(invitation=invite.secret, expires_s=invite.expires_s, key=public_part(key).decode())
-        response = asyncio.run(ask(f"{provider.catalogs[0].host}:{provider.site.admission_port}", context, SERVER_NAME, request))
+        response = asyncio.run(send_request(f"{provider.catalogs[0].host}:{provider.site.admission_port}", context, SERVER_NAME, request))
         self.authority = response.authority.encode()
         self.key_and_certificate = key + response.certificate.encode()
         self.credentials = grpc.ssl_channel_credentials(self.authority, key, response.certificate.encode())

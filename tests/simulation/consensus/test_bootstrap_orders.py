@@ -73,7 +73,7 @@ class Machine:
         surroundings: Any = SimpleNamespace(
             identity=self.identity,
             hello=partial(make_hello, self.identity, "consensus"),
-            ask_status=partial(self.world.call, method=Machine.status),
+            get_status_at=partial(self.world.call, method=Machine.status),
             connector=SimpleNamespace(connect=partial(Channel, self.world)),
             with_ticket=lambda channel, node_id: contextlib.nullcontext(channel),
             others=self.others,

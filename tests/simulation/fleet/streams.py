@@ -20,7 +20,7 @@ from rostra.catalog.streams.servicer import WAKES_IN_A_TURN
 from rostra.common.access.modes import AccessMode
 from rostra.common.model.consistency import Contact
 from rostra.common.model.identity import Identity
-from rostra.common.role_clients.messages import ASKED_CONTACT_S, REPORT_S
+from rostra.common.role_clients.messages import BARRIER_CONTACT_S, REPORT_S
 from rostra.common.rpc.channels import OPTIONS
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.status import detail_from_error, rpc_from_error
@@ -184,8 +184,8 @@ class Server(RaftNode):
         """The two clocks of ``CatalogRole``."""
         await asyncio.sleep(self.cluster.rng.random())
         while True:
-            for _ in range(round(REPORT_S / ASKED_CONTACT_S)):
-                await self.queue.pause(ASKED_CONTACT_S)
+            for _ in range(round(REPORT_S / BARRIER_CONTACT_S)):
+                await self.queue.pause(BARRIER_CONTACT_S)
                 for call in self._watches.values():
                     if call.barriers:
                         call.listener.report(self.contact())

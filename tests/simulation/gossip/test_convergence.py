@@ -7,7 +7,7 @@ from msgspec import structs
 
 from rostra.common.model.members import MemberChangeKind, MemberStatus
 from rostra.gossip.serf.key_queries import KeyOperation
-from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryRequest
+from rostra.gossip.serf.queries import QueryAcked, QueryRequest, QueryResponded
 from rostra.gossip.swim.suspicion import minimum_timeout_s
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.serf_messages import JoinIntent, KeyRequest, KeyResponse, LeaveIntent, decode_query_payload, encode_serf
@@ -291,7 +291,7 @@ def test_a_query_is_answered_by_everyone_also_through_relays() -> None:
     simulation = Simulation(8, compress=True)
     names = simulation.start_pool(6)
     asker = simulation.processes["m0"]
-    asker.core.ask(QueryRequest("_serf_ping", wants_acks=True, relay_factor=2), simulation.now)
+    asker.core.send_query(QueryRequest("_serf_ping", wants_acks=True, relay_factor=2), simulation.now)
     simulation.network.cut |= {("m4", "m0")}  # m4 cannot answer directly
     simulation.settle(asker)
     simulation.run(10)
@@ -305,10 +305,10 @@ def test_keys_are_rotated_on_a_running_pool_without_losing_a_member() -> None:
     simulation.start_pool(5)
     process = simulation.processes["m2"]
     for operation, key in ((KeyOperation.INSTALL, new), (KeyOperation.USE, new), (KeyOperation.REMOVE, old)):
-        asked = process.core.ask(QueryRequest(operation.value, encode_serf(KeyRequest(key=key))), simulation.now)
+        asked = process.core.send_query(QueryRequest(operation.value, encode_serf(KeyRequest(key=key))), simulation.now)
         simulation.settle(process)
         simulation.run(10)
-        responses = [event for _, event in process.events if isinstance(event, QueryAnswered) and event.key == asked]
+        responses = [event for _, event in process.events if isinstance(event, QueryResponded) and event.key == asked]
         assert len(responses) == 5
         assert all(isinstance(response := decode_query_payload(event.payload), KeyResponse) and response.result for event in responses)
     assert all(process.core.keys == (new,) for process in simulation.processes.values())

@@ -8,7 +8,7 @@ import itertools
 import uuid
 from functools import partial
 
-from rostra.agent.admission.exchange import Admit, Renew, ask
+from rostra.agent.admission.exchange import Admit, Renew, send_request
 from rostra.agent.admission.proof import signed
 from rostra.agent.tls.authority import public_part
 from rostra.common.admission.directory import AdmissionDirectory
@@ -95,7 +95,7 @@ class Outcast:
         number = next(self._numbers)
         MACHINE.set(Machine(self.machine.site, "outcast", f"10.66.{number // 250}.{number % 250 + 1}"))
         try:
-            response = await ask(f"{server.machine.address}:8303", product.trusting(is_verified=False), "server", request)
+            response = await send_request(f"{server.machine.address}:8303", product.trusting(is_verified=False), "server", request)
         except RostraError:
             return False
         self.gossip_keys |= {*response.gossip_keys}

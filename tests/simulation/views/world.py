@@ -273,10 +273,10 @@ class Stream:
     def _reach(self, request: BarrierRequest) -> None:
         """The leader's commit index is asked for only now; then it must be applied here."""
         if not self.world.has_leader:
-            self._session.answer_barrier(request.number, self.catalog.state.applied_index, NoLeader())
+            self._session.respond_to_barrier(request.number, self.catalog.state.applied_index, NoLeader())
             return
         index = self.world.committed
-        self.catalog.reach(index, lambda: self._session.answer_barrier(request.number, self.catalog.state.applied_index))
+        self.catalog.reach(index, lambda: self._session.respond_to_barrier(request.number, self.catalog.state.applied_index))
 
     def _wake(self) -> None:
         if not self._is_woken:
@@ -357,7 +357,7 @@ class Hub:
     def tick(self) -> None:
         """Every so often: what is over is given up, and a server that does not answer is left."""
         self.world.after(TICK_S, self.tick)
-        if (asked_at := self.barriers.asked_at) is not None and self.world.now > asked_at + LATE_S:
+        if (asked_at := self.barriers.in_flight_since) is not None and self.world.now > asked_at + LATE_S:
             self.break_off()
         self.subscriptions.sweep(self.world.now)
         expired = set(self.barriers.expire(self.world.now))

@@ -11,6 +11,6 @@ from rostra.cli.http_api import Api, ApiResponse
 @pytest.mark.parametrize(("query", "wait"), [(None, "45s"), ({"recurse": ""}, "45s"), ({"wait": "15s"}, "15s")])
 def test_a_blocking_query_always_limits_its_wait(query, wait):
     api = Api(SimpleNamespace(), {})
-    api.ask = Mock(return_value=ApiResponse(200, {}, b"[]"))
+    api.request = Mock(return_value=ApiResponse(200, {}, b"[]"))
     api.block("/v1/kv/a", "reading", 7, query)
-    assert api.ask.call_args.args[3] == {**(query or {}), "index": "7", "wait": wait}
+    assert api.request.call_args.args[3] == {**(query or {}), "index": "7", "wait": wait}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.cli.flags import HelpAsked, Parser, key_value
+from rostra.cli.flags import HelpRequested, Parser, key_value
 from rostra.errors import BadRequest
 
 
@@ -68,7 +68,7 @@ def test_a_wrong_command_line_is_one_line_that_names_the_culprit_and_the_help(pa
 
 @pytest.mark.parametrize("word", ["-h", "-help", "--help"])
 def test_help_lists_every_flag(parser: Parser, word: str) -> None:
-    with pytest.raises(HelpAsked) as asked:
+    with pytest.raises(HelpRequested) as asked:
         parser.parse(["-port", "1", word])
     text = asked.value.parser.format_help()
     assert text.startswith("Usage: rostra frobnicate [options] [FILE...]\n\n  Does it.\n")

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rostra.config.flags import asks_for_help, read_flags, split_flags
+from rostra.config.flags import read_flags, requests_help, split_flags
 from rostra.config.key import Key, Kind, Support
 from rostra.config.keys import FLAGS
 from rostra.config.merged import merge
@@ -52,8 +52,8 @@ def test_a_flag_at_the_end_without_its_value_is_told_what_it_needs(problems: Cal
 
 
 def test_help_is_found_anywhere_in_the_arguments() -> None:
-    assert all(asks_for_help(["-dev", flag]) for flag in ("-h", "-help", "--help"))
-    assert not asks_for_help(["-dev", "-hcl"])
+    assert all(requests_help(["-dev", flag]) for flag in ("-h", "-help", "--help"))
+    assert not requests_help(["-dev", "-hcl"])
 
 
 def test_deprecated_flags_work_and_name_their_successor(loaded: Callable[..., Any]) -> None:

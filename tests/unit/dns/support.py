@@ -95,7 +95,7 @@ class Catalog:
         reading = self.peek((topic,))
         return None if reading is None else reading.views[0]
 
-    def ask(self, topic: Topic, on_done: ReadCallback) -> bool:
+    def read_once(self, topic: Topic, on_done: ReadCallback) -> bool:
         """Leaves every name to ``read``. ``test_first_questions`` has a real hub."""
         return False
 

@@ -72,7 +72,7 @@ class World:
 
     async def ask(self, name: str, qtype: str = "A", *, edns: bool = True) -> dns.message.Message:
         query = dns.message.make_query(name, qtype, use_edns=0 if edns else False)
-        answer = await self.responder.answer(query.to_wire(), Transport.UDP, "10.9.9.9")
+        answer = await self.responder.respond(query.to_wire(), Transport.UDP, "10.9.9.9")
         assert answer is not None
         return dns.message.from_wire(answer)
 
@@ -229,6 +229,6 @@ async def test_a_forwarder_names_its_client_with_a_whole_address_as_subnet(addre
     world.queries.put("q", make_instance(NEAR, "web"), is_sorted=True)
     for name, expected in (("q.query.consul", scope), ("web.service.consul", 0)):
         query = dns.message.make_query(name, "A", options=[dns.edns.ECSOption(address, bits)])
-        response = dns.message.from_wire(await world.responder.answer(query.to_wire(), Transport.UDP, "10.9.9.9"))
+        response = dns.message.from_wire(await world.responder.respond(query.to_wire(), Transport.UDP, "10.9.9.9"))
         assert response.options[0] == dns.edns.ECSOption(address, bits, expected)
     assert [asked[3] for asked in world.queries.asked] == [Asker("agent", client)]

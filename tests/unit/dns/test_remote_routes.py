@@ -29,11 +29,11 @@ async def test_a_repeated_question_is_answered_immediately_from_the_current_view
         responder = agent.role._responder
 
         async def ask():
-            return dns.message.from_wire(await responder.answer(*QUESTION))
+            return dns.message.from_wire(await responder.respond(*QUESTION))
 
-        first = await responder.answer(*QUESTION)
+        first = await responder.respond(*QUESTION)
         responder.freshness.update()
-        assert responder.try_answer(*QUESTION) == first
+        assert responder.try_respond(*QUESTION) == first
 
         replaced = others["far"] = small_catalog()
         replaced.add(make_instance(replaced.nodes["n1"], "web", address="10.0.0.9"))

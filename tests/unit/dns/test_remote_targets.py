@@ -44,7 +44,7 @@ async def ask(others):
         async def ask(name, qtype="A"):
             """Returns the response code, and the data of the last record."""
             query = dns.message.make_query(f"{name}.consul", qtype).to_wire()
-            response = dns.message.from_wire(await agent.role._responder.answer(query, Transport.TCP, HOST))
+            response = dns.message.from_wire(await agent.role._responder.respond(query, Transport.TCP, HOST))
             return dns.rcode.to_text(response.rcode()), lines([*response.answer, *response.additional])[-1].split()[-1]
 
         yield ask
@@ -82,7 +82,7 @@ async def test_only_the_chosen_one_of_many_aliases_is_read(name):
     async with running(here, DnsSettings(addresses=(HOST,), port=0, allow_stale=False), datacenters=datacenters) as agent:
         for _ in range(8):
             far.reads.clear()
-            response = dns.message.from_wire(await agent.role._responder.answer(query, Transport.TCP, HOST))
+            response = dns.message.from_wire(await agent.role._responder.respond(query, Transport.TCP, HOST))
             assert len(far.reads) == 2, "the service, and one node"
             assert lines(response.answer)[-1].endswith(" A 10.0.0.1")
             chosen.add(response.answer[-1].name)
@@ -97,5 +97,5 @@ async def test_an_answer_is_marked_as_stale_only_if_its_datacenter_has_no_leader
     datacenters = SimpleNamespace(knows="far".__eq__, reach=lambda _: far)
     query = dns.message.make_query(name, "A", use_edns=0).to_wire()
     async with running(catalog_of(HERE), DnsSettings(addresses=(HOST,), port=0), datacenters=datacenters) as agent:
-        response = dns.message.from_wire(await agent.role._responder.answer(query, Transport.TCP, HOST))
+        response = dns.message.from_wire(await agent.role._responder.respond(query, Transport.TCP, HOST))
     assert [option.code for option in response.options] == ([] if has_leader else [dns.edns.EDECode.STALE_ANSWER])

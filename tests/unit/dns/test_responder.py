@@ -37,9 +37,9 @@ async def test_the_loop_turns_while_the_first_question_for_a_large_service_is_an
 
     counting = asyncio.create_task(count())
     message = dns.message.make_query("web.service.consul", "A").to_wire()
-    answer = await asked.answer(message, Transport.TCP, "127.0.0.1")
+    answer = await asked.respond(message, Transport.TCP, "127.0.0.1")
     counting.cancel()
     assert answer is not None
     assert len(dns.message.from_wire(answer).answer[0]) == INSTANCES
     assert turns >= INSTANCES // time_slices.CHECK_EVERY
-    assert isinstance(asked.try_answer(message, Transport.TCP, "127.0.0.1"), bytes), "from now on there is nothing to wait for"
+    assert isinstance(asked.try_respond(message, Transport.TCP, "127.0.0.1"), bytes), "from now on there is nothing to wait for"

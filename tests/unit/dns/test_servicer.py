@@ -13,7 +13,7 @@ from grpc import aio
 
 from rostra.common.dns_config import SoaSettings
 from rostra.common.listener.grpc_listener import GrpcListener
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
@@ -82,7 +82,7 @@ async def test_only_roles_of_the_process_are_believed_for_whom_they_ask(client: 
 
 
 async def by_name(handlers: Handlers, **fields: Any) -> dns_pb2.QueryResponse:
-    return await answer_of(dns_pb2_grpc.DnsServiceStub(InProcessChannel(handlers)).Query(dns_pb2.QueryRequest(**fields)))
+    return await response_of(dns_pb2_grpc.DnsServiceStub(InProcessChannel(handlers)).Query(dns_pb2.QueryRequest(**fields)))
 
 
 async def test_a_question_by_name_and_type_gets_a_readable_answer(handlers: Handlers) -> None:

@@ -139,7 +139,7 @@ class World:
     def answered_from(self, way: str) -> int:
         """Requests answered from the memo or from a view since this was made: what the listener has counted, and has shown already."""
         shown = requests_shown(way) - self._shown[way]
-        return int(shown) + self.role.listener.answered[way]
+        return int(shown) + self.role.listener.served[way]
 
     async def start(self, settings: GatewaySettings | None = None) -> None:
         settings = settings or GatewaySettings()

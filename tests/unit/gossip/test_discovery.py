@@ -39,7 +39,7 @@ class Network:
         self.lacks_servers &= not any(address.startswith("server") for address in there)
         return [JoinResult(address, "" if address in (*there, self.own) else "refused") for address in addresses]
 
-    def attempted(self, answered: bool) -> None:
+    def attempted(self, succeeded: bool) -> None:
         pass
 
     def seek_unheard(self) -> None:

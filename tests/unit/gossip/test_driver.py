@@ -36,7 +36,7 @@ def test_a_connection_that_is_lost_while_its_request_is_decoded_is_only_counted(
         async with connected(stream_timeout_s=60.0) as (driver, reader, writer):
             writer.transport.abort()
             await writer.wait_closed()
-            with patch.object(driver, "_answer", return_value=b"state"):
+            with patch.object(driver, "_handle_request", return_value=b"state"):
                 await driver._serve(reader, writer)
             assert driver.counters["streams_broken"] == 1
 
@@ -46,7 +46,7 @@ def test_a_connection_that_is_lost_while_its_request_is_decoded_is_only_counted(
 def test_a_response_that_is_not_read_in_time_is_discarded() -> None:
     async def run() -> None:
         async with connected(stream_timeout_s=0.01) as (driver, reader, writer):
-            with patch.object(driver, "_answer", return_value=bytes(4 << 20)):
+            with patch.object(driver, "_handle_request", return_value=bytes(4 << 20)):
                 await driver._serve(reader, writer)
             driver._end_serving(writer)
             await asyncio.wait_for(writer.wait_closed(), 10)

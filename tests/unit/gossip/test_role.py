@@ -230,7 +230,7 @@ async def test_once_the_log_has_the_keys_the_servers_answer_for_the_keyring(node
 async def test_the_check_whether_gossip_answers_counts_no_members(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
     node, counted = await nodes.start("n1"), []
     monkeypatch.setattr(Pool, "stats", lambda pool: counted.append(pool) or {})
-    await node.client.check_answers(60.0)
+    await node.client.ping(60.0)
     assert not counted
     await node.client.get_status()
     assert counted

@@ -136,7 +136,7 @@ async def test_a_call_follows_the_views_unless_it_cannot_be_repeated_and_may_sti
             await asyncio.sleep(1.0)
         return channel
 
-    asked = servers_of("to the first", "to the second", views=views).ask(attempt, repeat)
+    asked = servers_of("to the first", "to the second", views=views).call_with_retries(attempt, repeat)
     assert str(*await asyncio.gather(asked, return_exceptions=True)) == expected
 
 
@@ -253,7 +253,7 @@ async def test_what_needs_no_leader_leaves_a_silent_server_if_there_is_another(r
         return channel
 
     servers = Servers(FixedUpstreams(views.upstreams), views, 7.0, random.Random(1))
-    assert await servers.ask(attempt, Repeat.AT_EACH_SERVER) == expected
+    assert await servers.call_with_retries(attempt, Repeat.AT_EACH_SERVER) == expected
 
 
 @pytest.mark.parametrize("listed", [(), ("second",)])
@@ -266,7 +266,7 @@ async def test_what_needs_no_leader_uses_the_catalog_of_the_views_although_gossi
         return channel
 
     servers = Servers(FixedUpstreams([Upstream(name, name) for name in listed]), views, 7.0, random.Random(1))
-    assert await servers.ask(attempt, Repeat.AT_EACH_SERVER) == "first"
+    assert await servers.call_with_retries(attempt, Repeat.AT_EACH_SERVER) == "first"
 
 
 @in_virtual_time

@@ -230,7 +230,7 @@ def test_an_idle_topic_is_let_go_also_a_list(subscriptions: Subscriptions) -> No
 
 def answer(subscriptions: Subscriptions, topic: Topic, *keys: str, now: float = 0.0) -> bool:
     """Asks, and lets the server answer. Returns whether it was a question."""
-    subscriptions.ask(topic, now)
+    subscriptions.request_once(topic, now)
     request = sent(subscriptions)[-1]
     assert isinstance(request, Subscribe)
     subscriptions.snapshot(SnapshotPart(request.subscription, 10, tuple(entry(key, 10) for key in keys), once=request.once))
@@ -260,14 +260,14 @@ def test_random_names_that_are_asked_again_and_again_become_few_subscriptions(su
 
 def test_only_a_question_that_is_not_sent_yet_is_shared(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER)
-    web = subscriptions.ask(WEB, 0.0)
-    subscriptions.ask(WEB, 0.0)
+    web = subscriptions.request_once(WEB, 0.0)
+    subscriptions.request_once(WEB, 0.0)
     (first,) = sent(subscriptions)
     since = subscriptions.position()
-    subscriptions.ask(WEB, 0.0)
+    subscriptions.request_once(WEB, 0.0)
     assert subscriptions.snapshot(SnapshotPart(first.subscription, 10, (), once=True)) is None
     assert subscriptions.snapshot(SnapshotPart(sent(subscriptions)[-1].subscription, 10, (), once=True)) is web
-    assert web.answered_at > since
+    assert web.response_seq > since
 
 
 def test_the_answer_of_a_server_that_tells_no_changes_counts_for_seconds_and_is_resumed_after_them(subscriptions: Subscriptions) -> None:
@@ -277,7 +277,7 @@ def test_the_answer_of_a_server_that_tells_no_changes_counts_for_seconds_and_is_
     assert subscriptions.kept(WEB) is not None
     subscriptions.confirmations.heard_at = RECENT_S + 1
     assert subscriptions.kept(WEB) is None
-    web = subscriptions.ask(WEB, RECENT_S + 1)
+    web = subscriptions.request_once(WEB, RECENT_S + 1)
     assert subscriptions.kept(WEB) is None, "a question without an answer does not renew it"
     subscriptions.resumed(Resumed(sent(subscriptions)[-1].subscription, 10, once=True))
     assert subscriptions.kept(WEB) is web
@@ -288,7 +288,7 @@ def ask_a_server_that_lags(subscriptions: Subscriptions, topic: Topic = WEB) -> 
     subscriptions.history.reached(LogPosition(50, 1))
     subscriptions.close()
     subscriptions.open(CLUSTER, Relation.AHEAD)
-    asked = subscriptions.ask(topic, 100.0)
+    asked = subscriptions.request_once(topic, 100.0)
     assert len(sent(subscriptions)) == 1
     return asked
 
@@ -309,7 +309,7 @@ def test_the_answer_of_a_server_that_lags_is_kept_unless_the_one_that_is_here_is
     assert subscriptions.snapshot(SnapshotPart(web.number, index, tuple(entry(key, index) for key in keys), once=True)) is web
     assert subscriptions.kept(WEB) is web
     assert ([each.key for each in web.view.entries()], web.kept_at) == ([wanted], kept_at)
-    assert web.answered_at < since, "it is not fresh"
+    assert web.response_seq < since, "it is not fresh"
 
 
 DENIALS: dict[str, Callable[[Subscriptions, int], TopicSubscription | None]] = {
@@ -327,7 +327,7 @@ def test_after_a_denial_of_a_server_that_lags_the_question_waits_until_it_has_ca
 ) -> None:
     topic = Topic(TopicKind.SERVICE, "web", visible_set)
     subscriptions.open(CLUSTER)
-    subscriptions.ask(topic, 0.0)
+    subscriptions.request_once(topic, 0.0)
     subscriptions.snapshot(SnapshotPart(sent(subscriptions)[-1].subscription, 10, (entry("a", 10),), visible_set="shop", once=True))
     web = ask_a_server_that_lags(subscriptions, topic)
     assert DENIALS[denial](subscriptions, web.number) is None
@@ -428,7 +428,7 @@ def test_a_name_that_is_read_faster_than_it_is_answered_is_subscribed_despite_ra
     subscriptions.open(CLUSTER)
     replaced = []
     for _ in range(20):
-        subscriptions.ask(WEB, 0.0).pins += 1
+        subscriptions.request_once(WEB, 0.0).pins += 1
         replaced = sent(subscriptions)
     assert replaced == [], "each read would discard the answer for all earlier ones"
 
@@ -437,7 +437,7 @@ def test_an_answer_of_a_former_cluster_does_not_serve_while_it_is_asked_again(su
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
     subscriptions.close()
-    assert subscriptions.ask(WEB, 0.0) is subscriptions.kept(WEB)
+    assert subscriptions.request_once(WEB, 0.0) is subscriptions.kept(WEB)
     subscriptions.open(OTHER_CLUSTER)
     assert subscriptions.kept(WEB) is None
 

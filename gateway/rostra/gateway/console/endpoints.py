@@ -117,7 +117,7 @@ class ConsoleEndpoints(Subject):
                   show(situation.cluster), (operator,), ("dc",)),
             route("/v1/console/status", "Shows whether this node and its servers are healthy, and if not, what to do.",
                   show(self._status.status), (Right(Resource.AGENT, READ, On.AGENT, hides=True), SEE_NODES, operator),
-                  answers_unchecked=True),
+                  allows_unchecked_token=True),
             route("/v1/console/traffic", "Shows the requests, errors and latency of this gateway in the last ten minutes.",
                   show(self.traffic), (Right(Resource.AGENT, READ, On.AGENT, hides=True),)),
             route("/v1/console/coordinates", "Lists the network coordinates of the nodes, in compact form.", self._node_map.coordinates,

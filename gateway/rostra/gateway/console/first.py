@@ -55,14 +55,14 @@ def initial_request(below: str, query: str, datacenter: str) -> InitialRequest:
         return InitialRequest("pages/settings.js", "", {})
     if below == "oidc/callback":
         return InitialRequest("pages/login.js", "", {})
-    asked = {name: values[0] for name, values in parse_qs(query).items()}
+    given = {name: values[0] for name, values in parse_qs(query).items()}
     found = _list_of(segments)
     if found is None:
         module = OTHERS.get(segments[0], "")
         return InitialRequest(module and f"pages/{module}.js", "", {})
     module, name, names, filters = found
-    named = {each: asked.get(each) or value for each, value in zip(NAMES, names, strict=False) if value}
-    filtered = {each: asked.get(each, "") for each in filters}
+    named = {each: given.get(each) or value for each, value in zip(NAMES, names, strict=False) if value}
+    filtered = {each: given.get(each, "") for each in filters}
     return InitialRequest(f"pages/{module}.js", name, {"dc": first or datacenter, **named, **filtered, "limit": ROWS})
 
 

@@ -26,7 +26,7 @@ from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.console import parameters as read
 from rostra.gateway.console.dns import dns_service, why_closed
 from rostra.gateway.console.hidden import hidden_from
-from rostra.gateway.console.messages import Fields, answer_fields
+from rostra.gateway.console.messages import Fields, response_fields
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpError
 from rostra.v1 import console_pb2 as console
@@ -60,11 +60,11 @@ class Lists:
 
     async def services(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         wanted = console.ListServiceHealthRequest(window=read.window(request.parameters))
-        return await self._ask(request, lambda client: client.list_service_health(wanted, options), service="", node="")
+        return await self._fetch_fields(request, lambda client: client.list_service_health(wanted, options), service="", node="")
 
     async def nodes(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         wanted = console.ListNodeHealthRequest(window=read.window(request.parameters), node=request.parameters.get("node"))
-        return await self._ask(request, lambda client: client.list_node_health(wanted, options), service="", node=wanted.node)
+        return await self._fetch_fields(request, lambda client: client.list_node_health(wanted, options), service="", node=wanted.node)
 
     async def instances(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """Lists the instances of a service or of a node, and whether each is in DNS."""
@@ -72,7 +72,7 @@ class Lists:
         if not service and not node:
             raise HttpError(400, "Bad request: the parameter service or node is missing")
         wanted = console.ListInstancesRequest(window=read.window(request.parameters), service=service, node=node, id=instance)
-        fields = await self._ask(request, lambda client: client.list_instances(wanted, options), service=service, node=node)
+        fields = await self._fetch_fields(request, lambda client: client.list_instances(wanted, options), service=service, node=node)
         explained = await self._explain(request, service, fields["rows"])
         if explained["dns_answered"] and not fields["known_leader"]:
             explained |= await self._verify(explained["dns_name"], fields["rows"])
@@ -83,16 +83,18 @@ class Lists:
         names = {} if wanted.kind == console.CHANGE_KIND_KEY else {"service": wanted.service, "node": wanted.node}
         if wanted.kind in (console.CHANGE_KIND_UNSPECIFIED, console.CHANGE_KIND_KEY) and not (wanted.service or wanted.node):
             names["key"] = ""
-        return await self._ask(request, lambda client: client.list_changes(wanted, options), **names)
+        return await self._fetch_fields(request, lambda client: client.list_changes(wanted, options), **names)
 
     async def history(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         wanted = read.history(request.parameters)
         node = wanted.node if wanted.id else ""
-        return await self._ask(request, lambda client: client.get_service_history(wanted, options), service=wanted.service, node=node)
+        return await self._fetch_fields(
+            request, lambda client: client.get_service_history(wanted, options), service=wanted.service, node=node
+        )
 
     async def impact(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         node = read.required(request.parameters, "node")
-        return await self._ask(request, lambda client: client.get_node_impact(node, options), service="", node="")
+        return await self._fetch_fields(request, lambda client: client.get_node_impact(node, options), service="", node="")
 
     async def locks(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """Lists the locked keys. ``next`` is percent-encoded, because a key may contain any bytes."""
@@ -102,13 +104,13 @@ class Lists:
 
     async def find(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         text, limit = read.required(request.parameters, "q"), read.limit(request.parameters, read.MAX_HITS)
-        return await self._ask(request, lambda client: client.find(text, limit, options), service="", node="", key="", query="")
+        return await self._fetch_fields(request, lambda client: client.find(text, limit, options), service="", node="", key="", query="")
 
     async def overview(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """Returns the part of ``/v1/console/now`` that comes from the catalog."""
-        return await self._ask(request, lambda client: client.get_overview(options), service="", node="", key="")
+        return await self._fetch_fields(request, lambda client: client.get_overview(options), service="", node="", key="")
 
-    async def _ask(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]], **names: str) -> Fields:
+    async def _fetch_fields(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]], **names: str) -> Fields:
         return await _fields(request, await self._message(request, call), **names)
 
     async def _message(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Response]]) -> Response:
@@ -144,7 +146,7 @@ class Lists:
             row["dns"] = None
             wanted[row["service"]].append((row["node"], row["id"]))
         some = itertools.islice(wanted.items(), MAX_EXPLAINED)
-        responses = await asyncio.gather(*(self._explanation(*asked, self.elsewhere(request)) for asked in some))
+        responses = await asyncio.gather(*(self._explanation(*item, self.elsewhere(request)) for item in some))
         found = {(each.instance.node, each.instance.id): each for response in responses for each in response.explanations}
         for row in rows:
             if (each := found.get((row["node"], row["id"]))) is not None:
@@ -174,6 +176,6 @@ class Lists:
 async def _fields(request: Request, response: Message, **names: str) -> Fields:
     """Converts a response to JSON fields, and adds ``hidden``. ``names`` is passed to ``hidden_from``. Only the servers know whether
     listing keys needs its own permission, so they report that."""
-    fields = await answer_fields(response)
+    fields = await response_fields(response)
     unlisted = ["key"] if fields.pop("hides_keys", False) else []
     return {**fields, "hidden": sorted({*hidden_from(request, **names), *unlisted})}

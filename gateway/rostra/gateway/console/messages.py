@@ -19,7 +19,7 @@ Converter: TypeAlias = Callable[[Any], Any]
 _UNSPECIFIED: Final = "UNSPECIFIED"
 
 
-async def answer_fields(response: Message) -> Fields:
+async def response_fields(response: Message) -> Fields:
     """Returns the fields of a response. The fields of ``summary``, and ``index`` and ``known_leader`` of ``meta``, are moved to the top
     level. Rows are converted in time slices, because a thousand of them would block the event loop too long."""
     fields: Fields = {}

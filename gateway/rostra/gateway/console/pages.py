@@ -55,7 +55,7 @@ OFF: Final = (
 )
 
 
-Ask: TypeAlias = Callable[[str, str], Awaitable[HttpResponse | StreamedResponse | None]]
+AnonymousGet: TypeAlias = Callable[[str, str], Awaitable[HttpResponse | StreamedResponse | None]]
 """Serves a GET of a path and query as for a client without a token. Returns None if the path is not served."""
 
 
@@ -66,18 +66,18 @@ class Console:
     """The web console of one gateway. If it is disabled, its paths return a 404 that says so. ``web_pages`` has the rules for requests from
     browsers."""
 
-    def __init__(self, settings: GatewaySettings, web_pages: WebPages, ask: Ask, *, has_acl: bool) -> None:
+    def __init__(self, settings: GatewaySettings, web_pages: WebPages, get: AnonymousGet, *, has_acl: bool) -> None:
         self._settings = settings
         self._web_pages = web_pages
-        self._ask = ask
+        self._get = get
         self._is_on = settings.console.enabled
         self._path = settings.console.content_path.encode()
         self._has_acl = has_acl
-        self._asking: set[asyncio.Task[bytes]] = set()
+        self._fetches: set[asyncio.Task[bytes]] = set()
         self._assets: Assets | None = None
         self._assets_lock = asyncio.Lock()
 
-    async def answer(
+    async def handle(
         self, method: str, raw_path: bytes, query: bytes, headers: Mapping[str, str]
     ) -> HttpResponse | StreamedResponse | None:
         """Returns the response for an undecoded path, or None if the path does not belong to the console."""
@@ -117,7 +117,7 @@ class Console:
         base = "../" * depth or "./"
         api = base + "../" * (self._path.count(b"/") - 1)
         initial = initial_request(below, query, self._settings.datacenter)
-        asking = asyncio.create_task(self._first_response(initial), name="console: page")
+        fetch = asyncio.create_task(self._first_response(initial), name="console: page")
         assets = await self._made_assets()
         metrics.PAGES.inc()
         scripts = [assets.inline[name] for name in (COMMON, initial.module, MAIN) if name]
@@ -125,7 +125,7 @@ class Console:
         async def parts() -> AsyncGenerator[Event, None]:
             for part in (HEAD, assets.inline[STYLE].element, *(script.element for script in scripts)):
                 yield part
-            yield body(base, api, assets.hash, self._shown_settings(), await asking)
+            yield body(base, api, assets.hash, self._shown_settings(), await fetch)
 
         headers = (HTML, VARY, FRESH, *_safe(scripts, [assets.inline[STYLE]]))
         if accepts_gzip(encodings):
@@ -137,18 +137,18 @@ class Console:
         ``FIRST_RESPONSE_S``. The page then fetches the data itself, and the agent continues with the response meanwhile."""
         if not initial.list:
             return b""
-        asking = asyncio.create_task(self._answer_to(initial), name="console: first answer")
-        self._asking.add(asking)
-        asking.add_done_callback(self._asking.discard)
-        done, _ = await asyncio.wait((asking,), timeout=FIRST_RESPONSE_S)
+        fetch = asyncio.create_task(self._fetch_initial_data(initial), name="console: first answer")
+        self._fetches.add(fetch)
+        fetch.add_done_callback(self._fetches.discard)
+        done, _ = await asyncio.wait((fetch,), timeout=FIRST_RESPONSE_S)
         if not done:
             metrics.LATE_RESPONSES.inc()
             return b""
-        return asking.result()
+        return fetch.result()
 
-    async def _answer_to(self, initial: InitialRequest) -> bytes:
+    async def _fetch_initial_data(self, initial: InitialRequest) -> bytes:
         try:
-            response = await self._ask(initial.path, initial.query)
+            response = await self._get(initial.path, initial.query)
         except RostraError:
             return b""  # the page gets the same error, and shows the reason
         except Exception:

@@ -88,7 +88,7 @@ class Situation(Subject):
         datacenter, hidden = self._lists.elsewhere(request), hidden_from(request, node="", operator="")
         is_link = bool(datacenter) and self._backends.datacenters.is_link(datacenter)
         may_see = "operator" not in hidden and not is_link
-        found = await self._ask_leader(datacenter) if may_see else None
+        found = await self._autopilot_state(datacenter) if may_see else None
         counts, servers, is_led = await self._elsewhere(request, datacenter) if datacenter else self._here(request, members or ())
         expired = expired_servers(servers, time.time())
         if found is not None:
@@ -108,7 +108,7 @@ class Situation(Subject):
             "hidden": hidden,
         }
 
-    async def _ask_leader(self, datacenter: str) -> AutopilotState | None:
+    async def _autopilot_state(self, datacenter: str) -> AutopilotState | None:
         """Returns autopilot's state from the leader, or None if there is no leader or it does not respond."""
         if not datacenter and not self._backends.reader.contact.known_leader:
             return None
@@ -121,8 +121,8 @@ class Situation(Subject):
             return None
 
     async def _election(self, servers: Sequence[Member]) -> Election | None:
-        ask = self._backends.election
-        return None if ask is None or are_on_etcd(servers) else await ask(servers)
+        query = self._backends.election
+        return None if query is None or are_on_etcd(servers) else await query(servers)
 
     async def members(self, request: Request) -> Sequence[Member] | None:
         """Returns this datacenter's gossip members. Returns None if the request is for another datacenter, or if gossip does not

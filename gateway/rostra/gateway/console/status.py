@@ -107,8 +107,10 @@ class Status(Subject):
     async def _replicas(self, request: Request) -> list[Fields] | None:
         """Returns the DNS and gateway replicas of a secure cluster, most recently reporting first. Returns None without acl:read, or if no
         leader responds in time."""
-        may_ask = request.permissions is not UNCHECKED and request.permissions.caller.allows(Resource.ACL, Level.READ)
-        if self._backends.acl is None or not (self._settings.is_secure_cluster and may_ask and self._backends.reader.contact.known_leader):
+        may_query = request.permissions is not UNCHECKED and request.permissions.caller.allows(Resource.ACL, Level.READ)
+        if self._backends.acl is None or not (
+            self._settings.is_secure_cluster and may_query and self._backends.reader.contact.known_leader
+        ):
             return None
         try:
             async with asyncio.timeout(RESPONSE_S):

@@ -37,7 +37,7 @@ SHORT_PATIENCE_S: Final = 2.0
 """The same for lists that depend on more than the servers' log: on the dns role, or on the state of the servers themselves."""
 POLLED_LISTS: Final = frozenset({"now", "instances", "cluster"})
 
-Ask: TypeAlias = Callable[[ReadOptions], Awaitable[Fields]]
+FetchList: TypeAlias = Callable[[ReadOptions], Awaitable[Fields]]
 
 
 class Watched:
@@ -55,8 +55,8 @@ class Watched:
         self._turn = asyncio.Lock()
         self._next_at = 0.0
 
-    async def newer(self, seen: int, ask: Ask) -> None:
-        """Returns once there is a version after ``seen``. Calls ``ask`` unless another reader is already fetching."""
+    async def newer(self, seen: int, fetch: FetchList) -> None:
+        """Returns once there is a version after ``seen``. Calls ``fetch`` unless another reader is already fetching."""
         clock = asyncio.get_running_loop().time
         if self.version > seen:
             return
@@ -65,13 +65,13 @@ class Watched:
                 if self.failure is not None:
                     raise self.failure
                 await asyncio.sleep(self._next_at - clock())
-                response = await self._ask(ask)
+                response = await self._fetch(fetch)
                 self._next_at = clock() + MIN_PAUSE_S
                 self._take(response)
 
-    async def _ask(self, ask: Ask) -> Fields:
+    async def _fetch(self, fetch: FetchList) -> Fields:
         try:
-            return await ask(ReadOptions(Consistency.STALE, self._response.get("index", 0), self._patience_s))
+            return await fetch(ReadOptions(Consistency.STALE, self._response.get("index", 0), self._patience_s))
         except PermissionDenied:
             raise  # concerns only the token of this reader
         except RostraError as error:
@@ -103,29 +103,29 @@ class Watches:
         self._open = 0
         self._watched: WeakValueDictionary[object, Watched] = WeakValueDictionary()
 
-    async def stream(self, name: str, share_key: object, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
+    async def stream(self, name: str, share_key: object, fetch: FetchList, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
         """Returns the events of the list ``name``, as soon as its first response has arrived. Streams with an equal ``share_key`` share
         their responses. Raises ``Busy`` if there are too many streams."""
         self._check_limit()
         watched = self._watched.get(share_key)
         if watched is None or watched.failure is not None:
             watched = self._watched[share_key] = Watched(name)
-        await watched.newer(0, ask)
-        return self._events(watched, ask, permissions)
+        await watched.newer(0, fetch)
+        return self._events(watched, fetch, permissions)
 
     def _check_limit(self) -> None:
         if self._open >= MAX_STREAMS:
             metrics.REFUSED.labels("console_streams").inc()
             raise Busy(f"Too many streams of the console (limit: {MAX_STREAMS})", retry_after_s=10.0)
 
-    async def _events(self, watched: Watched, ask: Ask, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
+    async def _events(self, watched: Watched, fetch: FetchList, permissions: TokenPermissions) -> AsyncGenerator[Event, None]:
         """Yields events until the token's permissions change or no server responds. The client then opens a new stream, and learns the
         reason."""
         self._check_limit()
         self._count(1)
         changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         forget = permissions.listen(partial(changed.set_result, None))
-        seen, newer = 0, asyncio.ensure_future(watched.newer(0, ask))
+        seen, newer = 0, asyncio.ensure_future(watched.newer(0, fetch))
         try:
             while permissions.is_current:
                 done, _ = await asyncio.wait((newer, changed), timeout=COMMENT_S, return_when=asyncio.FIRST_COMPLETED)
@@ -135,7 +135,7 @@ class Watches:
                     newer.result()
                     event, seen = watched.event(seen), watched.version
                     yield event
-                    newer = asyncio.ensure_future(watched.newer(seen, ask))
+                    newer = asyncio.ensure_future(watched.newer(seen, fetch))
         except RostraError as error:
             log.info("console stream ended", extra={"error": str(error)})
         finally:

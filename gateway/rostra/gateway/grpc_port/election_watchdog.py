@@ -77,13 +77,13 @@ class ElectionWatchdog:
         renew: Any = self._upstream.channel.unary_unary(RENEW_SESSION)
         request = RenewSessionRequest(header=self._header, id=self._session_id).SerializeToString()
         while True:
-            asked_at, pause_s = clock(), min(PAUSE_S, self._ttl_s / PROBES)
+            sent_at, pause_s = clock(), min(PAUSE_S, self._ttl_s / PROBES)
             with suppress(aio.AioRpcError):
                 response = RenewSessionResponse.FromString(await renew(request, timeout=LONGEST_SILENCE * self._ttl_s))
                 ends_in_s = response.ends_in_ms / 1000 or self._ttl_s
-                self._safe_until = asked_at + min(SAFE_SHARE * ends_in_s, LONGEST_SILENCE * self._ttl_s)
+                self._safe_until = sent_at + min(SAFE_SHARE * ends_in_s, LONGEST_SILENCE * self._ttl_s)
                 pause_s = self._ttl_s / PROBES
-            await asyncio.sleep(asked_at + pause_s - clock())
+            await asyncio.sleep(sent_at + pause_s - clock())
 
     async def _wait_for_expiry(self) -> None:
         clock = asyncio.get_running_loop().time

@@ -37,13 +37,13 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
 
     async def GetStatus(self, request: gossip_pb2.GetStatusRequest, context: Any) -> gossip_pb2.GetStatusResponse:
         await self._require(Resource.AGENT, self._node)
-        return await _ask(self._role.GetStatus, request, context)
+        return await _call(self._role.GetStatus, request, context)
 
     async def ListMembers(self, request: gossip_pb2.ListMembersRequest, context: Any) -> gossip_pb2.ListMembersResponse:
         caller = await present_caller(self._callers)
         hides = _may_hide(caller, request.name)
         while True:
-            page = await _ask(self._role.ListMembers, request, context)
+            page = await _call(self._role.ListMembers, request, context)
             visible = [member for member in page.members if _sees(caller, member.name)]
             if visible or not page.more:
                 after = visible[-1].name if page.more else ""  # the gossip role's cursor may be a hidden name
@@ -53,7 +53,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
         caller = await present_caller(self._callers)
         while True:
-            page = await _ask(self._role.ListCoordinates, request, context)
+            page = await _call(self._role.ListCoordinates, request, context)
             visible = [each for each in page.coordinates if _sees(caller, each.name)]
             if visible or not page.more:
                 after = visible[-1].name if page.more else ""
@@ -89,7 +89,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
             caller.require(resource, Level.READ, name)
 
 
-async def _ask(method: aio.UnaryUnaryMultiCallable[Request, Response], request: Request, context: Any) -> Response:
+async def _call(method: aio.UnaryUnaryMultiCallable[Request, Response], request: Request, context: Any) -> Response:
     remaining = context.time_remaining()
     try:
         return await method(request, timeout=HOLD_S if remaining is None else remaining)

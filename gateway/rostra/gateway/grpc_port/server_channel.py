@@ -48,7 +48,7 @@ class ServerChannel:
         self._streams = _CallSlots(MAX_STREAMS, "streams and blocking reads")
 
     def unary_unary(self, path: str) -> Any:
-        return partial(self._ask, path)
+        return partial(self._call_unary, path)
 
     def unary_stream(self, path: str) -> Any:
         return lambda request: _Stream(self, lambda channel: channel.unary_stream(path)(request))
@@ -62,7 +62,7 @@ class ServerChannel:
         with _as_status(), self._streams.taken():
             yield await self._servers.connection()
 
-    async def _ask(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
+    async def _call_unary(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
         """Forwards a unary call. Only a read is retried after it may have reached a server. A server's own errors are passed on
         unchanged."""
 
@@ -78,7 +78,7 @@ class ServerChannel:
         is_read = OPERATIONS.get(path) is Operation.READ
         with _as_status(), self._slots_for(path, request).taken():
             try:
-                return await self._servers.ask(attempt, Repeat.FREELY if is_read else Repeat.NEVER)
+                return await self._servers.call_with_retries(attempt, Repeat.FREELY if is_read else Repeat.NEVER)
             except Unavailable as error:  # applications retry a call after this status
                 raise error if is_read or isinstance(error, NOT_DONE) else UnknownOutcome(MAY_BE_DONE) from None
 

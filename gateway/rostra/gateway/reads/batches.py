@@ -27,7 +27,7 @@ class Waiting(Protocol):
 
     def write(self, encoded: bytes) -> None: ...
 
-    def answer_from_views(self, barrier: Barrier | None) -> None: ...
+    def serve_from_views(self, barrier: Barrier | None) -> None: ...
 
     def reached(self, future: asyncio.Future[Barrier]) -> None: ...
 
@@ -57,7 +57,7 @@ class Batch:
         if barrier is None:
             self._await_barrier(batch)
         else:
-            self._answer(batch, barrier)
+            self._serve(batch, barrier)
 
     def _await_barrier(self, batch: list[Waiting]) -> None:
         """Waits for the hub's shared barrier. The hub counts and limits requests, so the barrier is requested once for each."""
@@ -81,9 +81,9 @@ class Batch:
             else:
                 sharing.append(cycle)
         if sharing:
-            self._answer(sharing, future.result())
+            self._serve(sharing, future.result())
 
-    def _answer(self, batch: list[Waiting], barrier: Barrier) -> None:
+    def _serve(self, batch: list[Waiting], barrier: Barrier) -> None:
         """Serves the batch. Nothing else runs meanwhile, so equal reads get the same bytes."""
         responses: dict[Read | None, bytes] = {}
         for cycle in batch:
@@ -95,6 +95,6 @@ class Batch:
                 if encoded:
                     cycle.write(encoded)
                 else:
-                    cycle.answer_from_views(barrier)
+                    cycle.serve_from_views(barrier)
             except Exception as error:  # a bug affects only the request that hit it, not the others in the batch
                 cycle.fail(error)

@@ -41,7 +41,7 @@ class KeyForm(Struct, frozen=True, kw_only=True):
     def wanted(self, name: bytes) -> bytes | KeyPrefix:
         return KeyPrefix(name, self.names_only, self.separator) if self.is_list else name
 
-    def answer(self, wanted: bytes | KeyPrefix, found: FoundKey, contact: Contact) -> HttpResponse:
+    def render(self, wanted: bytes | KeyPrefix, found: FoundKey, contact: Contact) -> HttpResponse:
         """Returns the uncompressed response for what the catalog has found."""
         record, headers = found.record, contact_headers(found.index or 1, contact)
         if isinstance(wanted, KeyPrefix):
@@ -65,7 +65,7 @@ class NameForm(Struct, frozen=True, kw_only=True):
     """The filter expression; ``match`` is its compiled form."""
     match: Match | None
 
-    def answer(self, topic: Topic, view: View, contact: Contact, permissions: TokenPermissions) -> HttpResponse:
+    def render(self, topic: Topic, view: View, contact: Contact, permissions: TokenPermissions) -> HttpResponse:
         """Returns the uncompressed response for a one-shot view of the records."""
         views = (view,)
         body = self.lookup.render(views, self.match)

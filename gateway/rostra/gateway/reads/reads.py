@@ -4,7 +4,7 @@ read").
 A ``Read`` is a prepared request, and its ``ResultSet`` caches the rendered body and its index. A ``Reading`` is the current views of its
 topics, with ``contact``, the server's last heartbeat, which says how fresh they are.
 
-``Reads.answer`` handles every case and may wait, so it needs a task. The connection code uses these methods for frequent cases:
+``Reads.serve`` handles every case and may wait, so it needs a task. The connection code uses these methods for frequent cases:
 
 ``cached_response``   returns the encoded response, if that needs no waiting
 ``encoded_response``  returns the encoded response, and renders it if it is not cached
@@ -188,7 +188,7 @@ class Reads:
         return Read(lookup, results, options, topics=topics, text=text, match=match, pretty=pretty, cacheable=cacheable, near=near,
                     gzip=gzip, token_need=need, limited=limited)  # fmt: skip
 
-    async def answer(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse:
+    async def serve(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse:
         """Returns the response. A blocking query waits until the response changes, unless ``may_block`` is false. An error becomes a
         response with the usual headers."""
         read = read.at(self.reader.contact)
@@ -199,7 +199,7 @@ class Reads:
                 return response
             reading = await self.reader.read(read.topics, read.consistency)
             if (fresher := read.at(reading.contact)) is not read:  # a cached result may be older than the last heartbeat
-                return await self.answer(fresher, may_block=may_block)
+                return await self.serve(fresher, may_block=may_block)
             results = read.results
             await self.slices.refreshed(read, reading.views)
             if may_block and read.options.index and not results.is_due(read.options.index):
@@ -229,7 +229,7 @@ class Reads:
             await found.pages.aclose()
             return None
         count = partial(copy_context().run, self._warmup.count, view_read, (read.lookup.key, read.text))
-        return await self._answer_of(read, listing, found, count if is_very_large else None)
+        return await self._catalog_list_response(read, listing, found, count if is_very_large else None)
 
     async def _select_if_large(self, read: Read, listing: Listing) -> ListedTopic | None:
         self._selecting += 1
@@ -259,9 +259,9 @@ class Reads:
                 found = await self._lists.list(listing.selection, blocking)
         options = catalog.ReadOptions(read.consistency, filter=read.text)
         found = found or await self._lists.list(listing.selection, options)
-        return None if found is None else await self._answer_of(read, listing, found)
+        return None if found is None else await self._catalog_list_response(read, listing, found)
 
-    async def _answer_of(
+    async def _catalog_list_response(
         self, read: Read, listing: Listing, found: ListedTopic, at_end: Callable[[], None] | None = None
     ) -> HttpResponse | StreamedResponse:
         headers = _headers(read, found.index, found.contact, hides=found.hides)

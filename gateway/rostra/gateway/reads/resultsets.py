@@ -290,7 +290,7 @@ class ResultSets:
     def __len__(self) -> int:
         return len(self._sets)
 
-    def has_answered(self, key: Hashable) -> bool:
+    def has_served(self, key: Hashable) -> bool:
         """Whether the read has returned an index to a client, which may be lower than that of its topics."""
         found = self._sets.get(key)
         return found is not None and found.index > 0

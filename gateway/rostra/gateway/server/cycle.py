@@ -1,6 +1,6 @@
 """The steps of every request after its head is parsed: rules, token, route, response.
 
-Any request can be served in a task (``_answer``). But a task costs more than the most frequent requests themselves. So if the token's
+Any request can be served in a task (``_serve``). But a task costs more than the most frequent requests themselves. So if the token's
 permissions are already known, two kinds of reads run without one:
 
 - A *view read* is served from the views of this process.
@@ -115,27 +115,27 @@ class Cycle(Reply):
             if ready is not None:
                 self.send(ready)
             elif route is not None and route.version is not None and (version := route.version()) is not None:
-                self._answer_unchanged(route, version)
+                self._serve_versioned(route, version)
             elif route is None or route.read is None or not self._begin_without_task(route):
-                self.answer_in_task()
+                self.serve_in_task()
         except Exception as error:
             self.fail(error)
 
-    def _answer_unchanged(self, route: Route, version: object) -> None:
+    def _serve_versioned(self, route: Route, version: object) -> None:
         """Resends the route's last response if neither its ``version`` nor the token's permissions have changed. Otherwise runs the
         handler."""
         listener = self.listener
         request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
         is_plain = self.connection is KEEPS and not (self.trace and is_recording())  # a recorded trace must show the call to the service
         if request is None or not is_plain or (key := response_key(self.head, request.secret)) is None:
-            self.answer_in_task()
+            self.serve_in_task()
         elif response := listener.last_responses.find(key, (version, request.permissions)):
             listener.at_end_of_turn(partial(self.write, response))
         else:
-            self.send_later(partial(self._answer_and_keep, key, (version, request.permissions)))
+            self.send_later(partial(self._serve_and_cache, key, (version, request.permissions)))
 
-    async def _answer_and_keep(self, key: object, version: object) -> HttpResponse | StreamedResponse:
-        response = await self._answer(may_block=False)
+    async def _serve_and_cache(self, key: object, version: object) -> HttpResponse | StreamedResponse:
+        response = await self._serve(may_block=False)
         if isinstance(response, HttpResponse) and response.status == 200:
             if accepts_gzip(self.head.headers.get("accept-encoding", "")):
                 response = await compressed(response)
@@ -178,18 +178,18 @@ class Cycle(Reply):
         )
         if is_repeated and (read := self.listener.router.key_read(head, secret, permissions)) is not None:
             self.way = "view"
-            ask = partial(self._read_key_plainly, form, secret, permissions)
-            self.listener.batches[form.consistency].join(KeyViewRead(self, read, permissions, ask, _may_block=False))
+            fallback = partial(self._read_key_plainly, form, secret, permissions)
+            self.listener.batches[form.consistency].join(KeyViewRead(self, read, permissions, fallback, _may_block=False))
             return True
         return self._read_plainly(form, secret, permissions)
 
     def _read_key_plainly(self, form: Form, secret: str, permissions: TokenPermissions, *, may_block: bool = False) -> None:
         if not (permissions.is_current and self._read_plainly(form, secret, permissions)):
-            self.answer_in_task(may_block=may_block)
+            self.serve_in_task(may_block=may_block)
 
     def _read_views(self, read: Read, permissions: TokenPermissions) -> None:
         self.way = "view"
-        self._view_read = ViewRead(self, read, permissions, self.answer_in_task, _may_block=read.options.index > 0)
+        self._view_read = ViewRead(self, read, permissions, self.serve_in_task, _may_block=read.options.index > 0)
         self._view_read.start()
 
     def _read_plainly(self, form: Form, secret: str, permissions: TokenPermissions) -> bool:
@@ -204,20 +204,20 @@ class Cycle(Reply):
             self.step = Step(self.trace)
         return self.step
 
-    def answer_in_task(self, *, may_block: bool = True) -> None:
+    def serve_in_task(self, *, may_block: bool = True) -> None:
         """Runs the steps after the rules in a task. This is also the fallback for a read that could not be served without one."""
-        self.send_later(partial(self._answer, may_block=may_block))
+        self.send_later(partial(self._serve, may_block=may_block))
 
-    async def _answer(self, *, may_block: bool) -> HttpResponse | StreamedResponse:
+    async def _serve(self, *, may_block: bool) -> HttpResponse | StreamedResponse:
         listener, head = self.listener, self.head
         STEP.set(self._own_step() if self.trace else NO_STEP)
-        if (response := await listener.router.answer_without_route(head)) is not None:
+        if (response := await listener.router.serve_without_route(head)) is not None:
             return response
         assert head.route is not None
         request = head.request(b"" if self.streams_body else bytes(self._body), self._protocol.peer)
         if self.streams_body:
             request = replace(request, stream=self._parts())
-        return await listener.guard.act_for(head.route, request, partial(listener.router.answer, head, may_block=may_block))
+        return await listener.guard.act_for(head.route, request, partial(listener.router.serve, head, may_block=may_block))
 
     # Completion
 

@@ -95,7 +95,7 @@ class Guard:
 
         if callers is None:
             return await attempt(EVERYBODY)
-        if route.answers_unchecked:
+        if route.allows_unchecked_token:
             try:
                 await callers.permissions(secret)
             except (Unavailable, Timeout):

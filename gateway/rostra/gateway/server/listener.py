@@ -99,7 +99,7 @@ class HttpListener:
         self.refusal_log = RefusalLog()
         at_once = AtOnce(self.plain_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
         self.memo = Memo(self.router.head, None if in_process is None else at_once)
-        self.answered = dict.fromkeys(metrics.WAYS, 0)
+        self.served = dict.fromkeys(metrics.WAYS, 0)
         """Requests served on each read path since the last sweep, which adds them to the metrics."""
         self.traffic = traffic or Traffic()
         self.tally = self.traffic.tally
@@ -190,10 +190,10 @@ class HttpListener:
     def _count(self) -> None:
         metrics.BLOCKED.set(self.reads.query_slots.taken)
         self.last_responses.report()
-        self.traffic.report(sum(self.answered.values()))
+        self.traffic.report(sum(self.served.values()))
         for way, counter in metrics.WAYS.items():
-            counter.inc(self.answered[way])
-            self.answered[way] = 0
+            counter.inc(self.served[way])
+            self.served[way] = 0
 
     async def _await_end(self, connections: Iterable[Member], timeout_s: float) -> None:
         self._awaited = set(connections)

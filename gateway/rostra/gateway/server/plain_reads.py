@@ -62,10 +62,10 @@ class Asker(Protocol):
 
     def fail(self, error: Exception) -> None: ...
 
-    def answer_in_task(self) -> None: ...
+    def serve_in_task(self) -> None: ...
 
 
-class _Asked(Struct, frozen=True):
+class _PendingKeyRead(Struct, frozen=True):
     """A read of keys that waits for the catalog."""
 
     cycle: Asker
@@ -75,7 +75,7 @@ class _Asked(Struct, frozen=True):
 
 _KeyQuery: TypeAlias = tuple[bytes | KeyPrefix, str]
 """The requested key or prefix, and the token."""
-_Batch: TypeAlias = dict[_KeyQuery, list[_Asked]]
+_Batch: TypeAlias = dict[_KeyQuery, list[_PendingKeyRead]]
 _Line: TypeAlias = tuple[Consistency, bool]
 """Identifies a queue of batches by its consistency and whether it has lists. Lists have their own queues, so that single keys do not wait
 behind them."""
@@ -128,7 +128,7 @@ class PlainReads:
             return None
         view = first.OneShotView(topic, index=found.index, entries=found.entries)
         view.hides = found.hides
-        response = form.answer(topic, view, contact, permissions)
+        response = form.render(topic, view, contact, permissions)
         first_reads.note(topic)
         count_request()
         return response
@@ -137,7 +137,7 @@ class PlainReads:
         if self._in_process is None:
             topic = Topic(form.kind, cycle.head.tail, permissions.visible.get(form.kind, ""))
             on_result = partial(self._on_name_result, cycle, form, topic, permissions)
-            return self._is_plain(form, topic, permissions) and self._reader.ask(topic, on_result, form.consistency)
+            return self._is_plain(form, topic, permissions) and self._reader.read_once(topic, on_result, form.consistency)
         if (response := self.name_now(form, cycle.head.tail, secret, permissions)) is not None:
             cycle.send(response)
         return response is not None
@@ -147,7 +147,7 @@ class PlainReads:
         topic, and an index must never decrease."""
         if not 0 < len(topic.name) <= LONGEST_NAME or (form.kind is TopicKind.NODE and is_node_id(topic.name)):
             return False
-        return not isinstance(permissions, RecoveryPermissions) and not self._reads.results.has_answered(
+        return not isinstance(permissions, RecoveryPermissions) and not self._reads.results.has_served(
             ((topic,), form.lookup.key, form.text)
         )
 
@@ -158,19 +158,19 @@ class PlainReads:
             return
         try:
             if outcome is None or not permissions.is_current or isinstance(outcome, PermissionDenied):
-                cycle.answer_in_task()
+                cycle.serve_in_task()
             elif isinstance(outcome, RostraError):
                 self._fail_name(cycle, form, outcome)
             elif len(view := outcome.views[0]) <= SMALL or (not view.lasts and may_begin_request()):
-                cycle.send(form.answer(topic, view, outcome.contact, permissions))
+                cycle.send(form.render(topic, view, outcome.contact, permissions))
             else:
-                cycle.answer_in_task()
+                cycle.serve_in_task()
         except Exception as error:
             cycle.fail(error)
 
     def _fail_name(self, cycle: Asker, form: NameForm, error: RostraError) -> None:
         if is_for_size(error, form.consistency, self._reader.contact):
-            cycle.answer_in_task()
+            cycle.serve_in_task()
         else:
             cycle.send(self._reads.failed_response(error))
 
@@ -200,7 +200,7 @@ class PlainReads:
         if not isinstance(found := in_process.select(wanted, secret), FoundKey):
             return None
         count_request()
-        return form.answer(wanted, found, contact)
+        return form.render(wanted, found, contact)
 
     def _read_keys(self, cycle: Asker, form: KeyForm, secret: str, permissions: TokenPermissions) -> bool:
         name = plain_key(cycle.head.raw_path)
@@ -218,11 +218,11 @@ class PlainReads:
         line = (form.consistency, form.is_list)
         if (batch := self._filling.get(line)) is None:
             batch = self._filling[line] = {}
-            self._spawn(self._ask(line))
-        batch.setdefault((form.wanted(name), secret), []).append(_Asked(cycle, form, permissions))
+            self._spawn(self._run_queue(line))
+        batch.setdefault((form.wanted(name), secret), []).append(_PendingKeyRead(cycle, form, permissions))
         return True
 
-    async def _ask(self, line: _Line) -> None:
+    async def _run_queue(self, line: _Line) -> None:
         """Calls the catalog until the batch is served, and then continues with the reads that arrived meanwhile. A call starts after its
         reads have arrived, so its response is fresh enough for each of them."""
         batch: _Batch = {}
@@ -232,35 +232,35 @@ class PlainReads:
                     batch, self._filling[line] = self._filling[line], {}
                 queries = _first(batch)
                 wanted, tokens = zip(*queries, strict=True)
-                TRACES.set([asked.cycle.trace for each in queries for asked in batch[each] if asked.cycle.trace][:MAX_KEYS])
+                TRACES.set([pending.cycle.trace for each in queries for pending in batch[each] if pending.cycle.trace][:MAX_KEYS])
                 with acting_for(tokens[0]):
                     found = await self._keys.find(wanted, line[0], tokens)
                 if line == (Consistency.DEFAULT, False) and self._read_hint():
                     self._count_reads(wanted, found)
-                await _answer(batch, queries, found)
+                await _serve_batch(batch, queries, found)
                 await asyncio.sleep(0)  # pipelined requests join immediately, and would block the event loop
         except Exception as error:
             # Requests that arrived meanwhile would hit the same error, after the same delay.
-            for asked in chain(*batch.values(), *self._filling.pop(line).values()):
-                asked.cycle.fail(error)
+            for pending in chain(*batch.values(), *self._filling.pop(line).values()):
+                pending.cycle.fail(error)
         else:
             del self._filling[line]
 
 
-async def _answer(batch: _Batch, queries: Sequence[_KeyQuery], found: FoundKeys) -> None:
+async def _serve_batch(batch: _Batch, queries: Sequence[_KeyQuery], found: FoundKeys) -> None:
     """Serves the reads for which the catalog has a result, and removes them from ``batch``."""
     for query, result in zip(queries, found.keys, strict=False):
-        for asked in batch.pop(query):
-            cycle = asked.cycle
-            if asked.form.is_list and not may_begin_request():
+        for pending in batch.pop(query):
+            cycle = pending.cycle
+            if pending.form.is_list and not may_begin_request():
                 await begin_request()
             if cycle.is_gone:
                 continue
             try:
-                if result is None or not asked.permissions.is_current:
-                    cycle.answer_in_task()
+                if result is None or not pending.permissions.is_current:
+                    cycle.serve_in_task()
                 else:
-                    cycle.send(asked.form.answer(query[0], result, found.contact))
+                    cycle.send(pending.form.render(query[0], result, found.contact))
             except Exception as error:  # a bug affects only the request that hit it, not the others in the batch
                 cycle.fail(error)
 

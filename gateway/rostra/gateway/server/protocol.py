@@ -219,7 +219,7 @@ class HttpProtocol(asyncio.Protocol):
                 self._parse(data, remembers=uses_memo)
             elif isinstance(known, bytes):
                 self._misses = 0
-                self.listener.answered["memo"] += 1
+                self.listener.served["memo"] += 1
                 if self._timed_since:
                     tally.latencies_s.append(perf_counter() - self._timed_since)
                     self._timed_since = 0.0
@@ -264,7 +264,7 @@ class HttpProtocol(asyncio.Protocol):
             except httptools.HttpParserUpgrade as other:
                 self._parsed.append(None)
                 if not self._wants_upgrade:
-                    self._close_after_answers()  # CONNECT
+                    self._close_after_responses()  # CONNECT
                     return
                 data = self._head_without_upgrade(self._parser) + data[other.args[0] :]
                 self._parser, self._wants_upgrade = None, False
@@ -279,7 +279,7 @@ class HttpProtocol(asyncio.Protocol):
         current = self._current
         if current is None or self._in_message or (current.has_no_end and (self.is_tls or not current.is_download)):
             return False
-        self._close_after_answers()
+        self._close_after_responses()
         asyncio.get_running_loop().call_later(HALF_OPEN_S, self._end_half_open)
         if current.head.method == "GET":
             self._probe(current)
@@ -516,7 +516,7 @@ class HttpProtocol(asyncio.Protocol):
         elif self.transport.is_closing():
             await asyncio.sleep(0)  # lets the loop report the disconnect, which cancels the stream
 
-    def on_answered(self, start: bytes) -> None:
+    def on_response_sent(self, start: bytes) -> None:
         """The current cycle calls this after its last byte. ``start`` is the first bytes of its response."""
         done, self._current = self._current, None
         if done is None:  # the connection is lost
@@ -525,7 +525,7 @@ class HttpProtocol(asyncio.Protocol):
         done.release()
         if done.excess_bytes:
             self._count_excess(-done.excess_bytes)
-        self.listener.answered["memo" if done.is_from_memo and done.way != "route" else done.way] += 1
+        self.listener.served["memo" if done.is_from_memo and done.way != "route" else done.way] += 1
         if start[9:10] == b"5":
             self.listener.tally.errors += 1
         if self._timed_since:
@@ -552,7 +552,7 @@ class HttpProtocol(asyncio.Protocol):
         else:
             self.close()
 
-    def _close_after_answers(self) -> None:
+    def _close_after_responses(self) -> None:
         self._is_deaf = True
         last = self._queue[-1] if self._queue else self._current
         if last is not None:

@@ -44,7 +44,7 @@ class Connection(Protocol):
 
     def adjust_reading(self) -> None: ...
 
-    def on_answered(self, start: bytes) -> None: ...
+    def on_response_sent(self, start: bytes) -> None: ...
 
     def close(self) -> None: ...
 
@@ -146,7 +146,7 @@ class Reply(Struct, eq=False):
         self._protocol.write(encoded)
         if large_body:
             self._protocol.write(large_body)
-        self._protocol.on_answered(encoded)
+        self._protocol.on_response_sent(encoded)
 
     async def _stream(self, response: StreamedResponse) -> None:
         try:
@@ -166,7 +166,7 @@ class Reply(Struct, eq=False):
         finally:
             if isinstance(response.chunks, AsyncGenerator):
                 await response.chunks.aclose()  # otherwise its resources are freed only at the next garbage collection
-        self._protocol.on_answered(start)
+        self._protocol.on_response_sent(start)
 
     async def _send_chunks(self, response: StreamedResponse) -> None:
         protocol = self._protocol

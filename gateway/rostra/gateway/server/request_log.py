@@ -40,17 +40,17 @@ class RequestLog:
     in the next one."""
 
     def __init__(self) -> None:
-        self._answered: list[tuple[StartedRequest, bytes, tuple[str, int] | None, float, str]] = []
+        self._pending: list[tuple[StartedRequest, bytes, tuple[str, int] | None, float, str]] = []
         self.is_enabled = FINISHED.is_enabled
 
     def add(self, request: StartedRequest, head: bytes, client: tuple[str, int] | None, trace: str = "") -> None:
         """Logs a request whose response was written. ``head`` is the first bytes of the response."""
-        if not self._answered:
+        if not self._pending:
             asyncio.get_running_loop().call_soon(self._write)
-        self._answered.append((request, head, client, time.perf_counter(), trace))
+        self._pending.append((request, head, client, time.perf_counter(), trace))
 
     def _write(self) -> None:
-        answered, self._answered = self._answered, []
+        pending, self._pending = self._pending, []
         lines = (
             (
                 method,
@@ -59,9 +59,9 @@ class RequestLog:
                 int(head[9:12]),
                 round((ended - began) * 1000, 3),
             )
-            for (method, url, began), head, client, ended, _ in answered
+            for (method, url, began), head, client, ended, _ in pending
         )
-        FINISHED.write(lines, [log_fields(trace) if trace else {} for *_, trace in answered])
+        FINISHED.write(lines, [log_fields(trace) if trace else {} for *_, trace in pending])
 
 
 def without_secrets(target: str) -> str:

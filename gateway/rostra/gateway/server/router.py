@@ -83,7 +83,9 @@ class Router:
         self._console_path = settings.console.content_path.encode()
         self._console = made_at_first_use(
             "the web console",
-            lambda: import_module("rostra.gateway.console.pages").Console(settings, rules.pages, self._ask, has_acl=guard.is_on),
+            lambda: import_module("rostra.gateway.console.pages").Console(
+                settings, rules.pages, self._get_anonymously, has_acl=guard.is_on
+            ),
         )
 
     def head(self, method: str, url: bytes, headers: Mapping[str, str]) -> Head:
@@ -160,7 +162,7 @@ class Router:
         self.forms.clear()
         self._key_reads.clear()
 
-    def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[HttpResponse | StreamedResponse]:
+    def serve(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[HttpResponse | StreamedResponse]:
         """Runs the route of an authorized request, and returns its response. Raises ``RostraError``."""
         assert head.route is not None
         if head.route.is_trivial and not head.query:  # with ?dc, it calls a server
@@ -185,9 +187,9 @@ class Router:
         read = head.route.read and self.prepare(head, request)
         if read is None and head.method == "GET":
             await take_turn(head.route.path)
-        return await (self._reads.answer(read, may_block=may_block) if isinstance(read, Read) else head.route.handle(request))
+        return await (self._reads.serve(read, may_block=may_block) if isinstance(read, Read) else head.route.handle(request))
 
-    async def answer_without_route(self, head: Head) -> HttpResponse | StreamedResponse | None:
+    async def serve_without_route(self, head: Head) -> HttpResponse | StreamedResponse | None:
         """Returns a response that needs neither a token nor a route. Returns None if the head's route must serve the request."""
         page: HttpResponse | StreamedResponse | None = None
         if head.raw_path == b"/" or (head.raw_path + b"/").startswith(self._console_path):
@@ -206,12 +208,12 @@ class Router:
             return HttpResponse(200, (allowed, VARY))
         return text_response(405, f"method {head.method} not allowed", (allowed,))
 
-    async def _ask(self, path: str, query: str) -> HttpResponse | StreamedResponse | None:
+    async def _get_anonymously(self, path: str, query: str) -> HttpResponse | StreamedResponse | None:
         """Serves a GET without a token, for the console's initial data. Returns None if the path is not served. Raises ``RostraError``."""
         head = self.head("GET", f"{path}?{query}".encode("latin-1"), {})
         if head.route is None or self._rules.is_blocked(path):
             return None
-        return await self._guard.act_for(head.route, head.request(b"", ""), partial(self.answer, head))
+        return await self._guard.act_for(head.route, head.request(b"", ""), partial(self.serve, head))
 
 
 def _varying(headers: Mapping[str, str]) -> tuple[str | None, ...]:

@@ -51,7 +51,7 @@ class ViewRead(Struct, eq=False):
         elif self.shared_read is not None and (encoded := listener.cached_response(read)):
             self._reply.write(encoded)
         else:
-            self.answer_from_views(None)
+            self.serve_from_views(None)
 
     def leave(self) -> None:
         """Stops waiting, without sending a response."""
@@ -105,9 +105,9 @@ class ViewRead(Struct, eq=False):
         elif isinstance(error := future.exception(), Exception):
             self.fail(error)
         else:
-            self.answer_from_views(future.result())
+            self.serve_from_views(future.result())
 
-    def answer_from_views(self, barrier: Barrier | None) -> None:
+    def serve_from_views(self, barrier: Barrier | None) -> None:
         """Serves the request from the views, parks it until its response changes, or leaves it to a task."""
         if self._reply.is_gone:
             return
@@ -118,26 +118,26 @@ class ViewRead(Struct, eq=False):
             self.fail(error)
             return
         if reading is not None or not self._permissions.is_current or read.options.max_stale_s:
-            self._answer(reading)
+            self._serve(reading)
         elif self._may_block:
             self._loading = self._reply.listener.spawn(self._load())
         else:
-            self._answer(None)
+            self._serve(None)
 
     async def _load(self) -> None:
         """Loads the views, so that the query can be parked. A query that waits in a task takes much more memory."""
         try:
             reading = await self._reply.listener.reads.reader.read(self._read.topics, self._read.consistency)
             self._loading = None
-            self._answer(reading if self._permissions.is_current else None)
+            self._serve(reading if self._permissions.is_current else None)
         except Exception as error:
             self._loading = None
             if self._permissions.is_current and not isinstance(error, PermissionDenied):
                 self.fail(error)
             else:
-                self._answer(None)
+                self._serve(None)
 
-    def _answer(self, reading: Reading | None) -> None:
+    def _serve(self, reading: Reading | None) -> None:
         read = self._read
         # a blocking query must not wait for a time slice, because it would then stay in a task
         can_go_on = can_park if self._may_block else has_turn
@@ -194,7 +194,7 @@ class KeyViewRead(ViewRead, eq=False):
         else:
             self._response_in_task()
 
-    def answer_from_views(self, barrier: Barrier | None) -> None:
+    def serve_from_views(self, barrier: Barrier | None) -> None:
         self._response_in_task()
 
     def fail(self, error: Exception) -> None:

@@ -83,7 +83,7 @@ class AutoEncrypt:
                 self._times.failed(clock())
             else:
                 self._failures.end()
-                self._times.answered(clock(), has_learned=False)
+                self._times.on_success(clock(), has_learned=False)
         return self._has_need()
 
     def _has_need(self) -> bool:
@@ -119,7 +119,7 @@ class AutoEncrypt:
         key = await on_disk(self._keys.public_key)
         request = Renew(self._identity.name, key.decode(), self._token(), admission.dns_san, admission.ip_san)
         try:
-            response = await first_response((each.address for each in issuers), lambda address: self._ask(address, request))
+            response = await first_response((each.address for each in issuers), lambda address: self._send(address, request))
         except PermissionDenied:
             with suppress(RostraError):  # a refusal can persist, and applications still need the CAs of new servers
                 await self._store_authorities()
@@ -130,11 +130,11 @@ class AutoEncrypt:
         await self._load()
         note_renewal(self._own, self._environment.date())
 
-    async def _ask(self, address: str, request: Request) -> AdmissionResponse:
+    async def _send(self, address: str, request: Request) -> AdmissionResponse:
         """Sends a request to an admission port, and verifies the server in the same way as a connection to its server port."""
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         context.check_hostname = self._own.settings.verify_server_hostname
-        return await self._environment.ask(address, context, self._names.server, request)
+        return await self._environment.send(address, context, self._names.server, request)
 
     async def _store_authorities(self) -> None:
         """Fetches and stores the CA certificates that this node lacks.
@@ -144,7 +144,7 @@ class AutoEncrypt:
         failure, file = None, self._keys.directory.client_authorities
         for issuer in self._unknown_issuers():
             try:
-                authority = first_certificate((await self._ask(issuer.address, ShowAuthority())).authority.encode())
+                authority = first_certificate((await self._send(issuer.address, ShowAuthority())).authority.encode())
             except (Unavailable, ValueError) as error:
                 failure = Unavailable(f"the authority of another server is unknown: {error}")
                 continue

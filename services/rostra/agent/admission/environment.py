@@ -17,7 +17,7 @@ class Environment(NamedTuple):
 
     date: Callable[[], datetime] = utc_now
     """The wall clock, for certificates and invitations."""
-    ask: Callable[[str, SSLContext, str, Request | Callable[[bytes], Request]], Awaitable[AdmissionResponse]] = exchange.ask
+    send: Callable[[str, SSLContext, str, Request | Callable[[bytes], Request]], Awaitable[AdmissionResponse]] = exchange.send_request
     """Sends one request to an admission port, and returns the response."""
 
 

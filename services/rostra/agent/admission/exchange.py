@@ -142,7 +142,9 @@ class AdmissionResponse(_Secret, frozen=True, omit_defaults=True):
     """For a link: the addresses of the server ports, in the order of ``issuers``."""
 
 
-async def ask(address: str, context: ssl.SSLContext, name: str, request: Request | Callable[[bytes], Request]) -> AdmissionResponse:
+async def send_request(
+    address: str, context: ssl.SSLContext, name: str, request: Request | Callable[[bytes], Request]
+) -> AdmissionResponse:
     """Sends one request to an admission port, and returns the response.
 
     The TLS handshake first verifies the server according to ``context``, with ``name`` as the server name. ``request`` may be a function

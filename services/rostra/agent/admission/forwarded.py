@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
-from rostra.agent.admission.exchange import ShowAuthority, ask
+from rostra.agent.admission.exchange import ShowAuthority, send_request
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.cluster_file import ClusterFile
 from rostra.common.net.client_tls import client_context
@@ -41,7 +41,7 @@ async def _certificates(addresses: Sequence[str], cluster: ClusterFile) -> dict[
             return ShowAuthority()
 
         with suppress(Unavailable):
-            await ask(address, context, name, request)
+            await send_request(address, context, name, request)
 
     await asyncio.gather(*map(probe, addresses))
     return found

@@ -32,7 +32,7 @@ log = logging.getLogger("rostra.agent")
 
 Result = TypeVar("Result")
 
-ASK_S: Final = 3.0
+REQUEST_TIMEOUT_S: Final = 3.0
 TRY_AGAIN_S: Final = 0.5
 
 
@@ -74,7 +74,7 @@ class LogReader:
 
     async def has_log(self) -> bool:
         """Whether the log exists. It may be empty."""
-        return bool(await self._patiently(lambda: self._log.cluster_id(ASK_S)))
+        return bool(await self._patiently(lambda: self._log.cluster_id(REQUEST_TIMEOUT_S)))
 
     async def assignment_for(self, name: str, invite: Invite, *, first_secrets: ClusterSecrets | None) -> ServerAssignment:
         """Returns the secrets and IDs for a new server, once no other server with this name holds a lease in etcd.
@@ -87,7 +87,7 @@ class LogReader:
                 store = (await self._read(first_secrets)).state.store
                 secrets, node_id = secrets_for(store, Known((invite.fingerprint,), invite.secret)), node_id_of_name(store, name)
                 if not self._has_lease(name):
-                    return ServerAssignment(secrets, node_id, await self._log.cluster_id(ASK_S))
+                    return ServerAssignment(secrets, node_id, await self._log.cluster_id(REQUEST_TIMEOUT_S))
                 log.warning("a server with this name has a lease in etcd: waiting for its end", extra={"node": name})
                 while self._has_lease(name):  # noqa: ASYNC110
                     await asyncio.sleep(TRY_AGAIN_S)
@@ -113,7 +113,7 @@ class LogReader:
         Passes if etcd is down, so that the server can start and report the outage.
         """
         try:
-            cluster_id = await self._log.cluster_id(ASK_S)
+            cluster_id = await self._log.cluster_id(REQUEST_TIMEOUT_S)
         except RostraError:
             return
         if cluster_id not in ("", credentials.cluster_id):
@@ -133,7 +133,7 @@ class LogReader:
 
     async def _read(self, first_secrets: ClusterSecrets | None) -> Replayed:
         """Replays the log, after appending ``first_secrets`` if it is empty. If several servers race, one append wins, and all read it."""
-        while (found := await replay(self._log.read(ASK_S))).is_empty and first_secrets is not None:
+        while (found := await replay(self._log.read(REQUEST_TIMEOUT_S))).is_empty and first_secrets is not None:
             command = encode_command(SetSecrets(replace(first_secrets, epoch=first_secrets.epoch + 1)), uuid.uuid4().bytes)
             await self._log.append(command.data, level=command.level, after_index=found.state.log_index)
         return found

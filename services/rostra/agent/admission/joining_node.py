@@ -65,13 +65,13 @@ class JoiningNode:
 
     async def admitted(self, request: AdmitFor) -> AdmissionResponse:
         """Retries until a server admits this node, and returns its response. Raises ``RostraError`` if the node is refused."""
-        while (response := await self.ask_once(request)) is None:  # noqa: ASYNC110
+        while (response := await self.try_once(request)) is None:  # noqa: ASYNC110
             await asyncio.sleep(TRY_AGAIN_S)
         return response
 
     async def admitted_unless_new(self, request: AdmitFor) -> AdmissionResponse | None:
         """Like ``admitted``, but returns None if the only servers that respond are still waiting for their bootstrap."""
-        while (response := await self.ask_once(request)) is None:
+        while (response := await self.try_once(request)) is None:
             with suppress(OtherAuthority):
                 if self._has_met_founder and not await self.finds_cluster():
                     return None
@@ -79,11 +79,11 @@ class JoiningNode:
             await asyncio.sleep(TRY_AGAIN_S)
         return response
 
-    async def ask_once(self, request: AdmitFor) -> AdmissionResponse | None:
+    async def try_once(self, request: AdmitFor) -> AdmissionResponse | None:
         """Tries each server once. Returns None if none can decide now, and raises ``RostraError`` if the node is refused."""
         addresses = await self._addresses()
         try:
-            return await first_response(addresses, lambda address: self._ask(address, request))
+            return await first_response(addresses, lambda address: self._request_at(address, request))
         except PermissionDenied as error:
             advice = "" if self._settings.admission.invite else f". If {self._source} is outdated, {self._advice}"
             raise RostraError(f"{self._flag}: {error}{advice}") from None
@@ -160,15 +160,15 @@ class JoiningNode:
             return None
         report = Renew(node, public_part(key).decode(), token_of(key, node), epoch=epoch, quiet=True)
         try:
-            response = await self._environment.ask(address, context, self._name, partial(signed, report, key))
+            response = await self._environment.send(address, context, self._name, partial(signed, report, key))
         except PermissionDenied:
             return None
         return response if response.heritage is not None else None
 
-    async def _ask(self, address: str, request: AdmitFor) -> AdmissionResponse:
+    async def _request_at(self, address: str, request: AdmitFor) -> AdmissionResponse:
         context = client_context(authorities=await self._authority_at(address))
         try:
-            return await self._report(address, context) or await self._environment.ask(address, context, self._name, request)
+            return await self._report(address, context) or await self._environment.send(address, context, self._name, request)
         except PermissionDenied:
             if response := await self._report(address, context):  # another process of this server has just used up the invitation
                 return response
@@ -180,7 +180,7 @@ class JoiningNode:
         The server is not verified yet. A forged response can only make this node try the next server, or keep it from bootstrapping a
         cluster.
         """
-        response = await self._environment.ask(address, client_context(is_verified=False), self._name, ShowAuthority())
+        response = await self._environment.send(address, client_context(is_verified=False), self._name, ShowAuthority())
         shown = shown_authorities(response)
         if not shown:
             raise Unavailable(f"{address}: it shows no authority")
@@ -232,7 +232,7 @@ class LateAdmission(Part):
         has_warned = False
         while not self._has_log():
             try:
-                if await self._joining_node.finds_cluster() and not self._has_log() and await self._joining_node.ask_once(self._request):
+                if await self._joining_node.finds_cluster() and not self._has_log() and await self._joining_node.try_once(self._request):
                     log.info("admitted to the cluster", extra={"as": "server"})
                     break
             except OtherAuthority as error:
@@ -256,21 +256,21 @@ def shown_authorities(response: AdmissionResponse) -> list[bytes]:
 async def any_server(settings: Settings, environment: Environment) -> str:
     """Returns the admission port of another server, of any cluster, at the ``-retry-join`` hosts. Empty if none responds."""
 
-    async def ask(address: str) -> str:
+    async def probe(address: str) -> str:
         if address in own:
             raise Unavailable(f"{address}: it is the catalog of this server")
-        await environment.ask(address, client_context(is_verified=False), "server", ShowAuthority())
+        await environment.send(address, client_context(is_verified=False), "server", ShowAuthority())
         return address
 
-    async def answering(address: str) -> str:
+    async def address_if_responding(address: str) -> str:
         try:
             if settings.admission.is_apart:  # the gossip host of this server would redirect to its own catalog
-                return await ask(address)
-            return await first_response([address], ask)
+                return await probe(address)
+            return await first_response([address], probe)
         except RostraError:
             return ""
 
     own = await own_ports(settings)
     if settings.admission.node_key:  # containers share their machine's address, where the catalog's port is published
         own.append(host_port(settings.addresses.advertise, settings.ports.admission))
-    return next(filter(None, await asyncio.gather(*map(answering, await admission_addresses(settings)))), "")
+    return next(filter(None, await asyncio.gather(*map(address_if_responding, await admission_addresses(settings)))), "")

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, AdmitLink, Request, ShowAuthority
 from rostra.agent.admission.joining_node import shown_authorities
-from rostra.agent.admission.link_session import INVALID_PEM, ProviderSession, ask_any, updated_by, valid_addresses
+from rostra.agent.admission.link_session import INVALID_PEM, ProviderSession, send_to_any, updated_by, valid_addresses
 from rostra.agent.tls.authority import fingerprint, make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.catalog.links.dialling import at_hosts
@@ -49,12 +49,12 @@ class LinkDialler:
         provider = _InvitingProvider(self._environment, invite, link, replaced)
         request = AdmitLink(invite.secret, invite.expires_s, public_part(link.private_key.encode()).decode())
         try:
-            await provider.ask(replace(request, is_dry_run=True))
+            await provider.send(replace(request, is_dry_run=True))
         except Unavailable as error:
             raise Conflict(f"cannot link to the provider: {error}. {self._state_of_unused(invite)}") from None
         await before_use()
         try:
-            response = await provider.ask(request)
+            response = await provider.send(request)
             if not re.fullmatch(LINK_PREFIX + r"[\w.-]{1,128}", response.member, re.ASCII):
                 raise Unavailable("the provider's response has no valid member name")
             return updated_by(response, replace(link, member=response.member))
@@ -74,7 +74,7 @@ class _InvitingProvider:
     """
 
     def __init__(self, environment: Environment, invite: LinkInvite, link: ClusterLink, replaced: ClusterLink | None) -> None:
-        self._ask = environment.ask
+        self._send = environment.send
         self._fingerprint = invite.fingerprint
         self._name = link.server_name
         self._addresses = at_hosts(link.issuers, link.hosts)
@@ -82,17 +82,17 @@ class _InvitingProvider:
         self._verified: dict[str, tuple[SSLContext, bytes]] = {}
         """For each address: a TLS context with the invitation's CA, and the server certificate that the replaced link's CAs verified."""
 
-    async def ask(self, request: AdmitLink) -> AdmissionResponse:
+    async def send(self, request: AdmitLink) -> AdmissionResponse:
         """Sends the request to the provider. Raises ``BadRequest`` for a refusal, and ``Unavailable`` for any other failure.
 
         Only a dry run is sent to several servers concurrently.
         """
         try:
-            return await ask_any(self._addresses, lambda address: self._ask_at(address, request), is_sequential=not request.is_dry_run)
+            return await send_to_any(self._addresses, lambda address: self._send_to(address, request), is_sequential=not request.is_dry_run)
         except PermissionDenied as error:  # as a 403, it would blame the operator's token
             raise BadRequest(f"the provider refused the invitation: {error}", field="Invitation") from None
 
-    async def _ask_at(self, address: str, request: AdmitLink) -> AdmissionResponse:
+    async def _send_to(self, address: str, request: AdmitLink) -> AdmissionResponse:
         if address not in self._verified:
             self._verified[address] = (await self._invited_context(address), await self._known_certificate(address))
         context, known = self._verified[address]
@@ -102,12 +102,12 @@ class _InvitingProvider:
                 raise Unavailable(f"{address}: its certificate changed between two connections")
             return request
 
-        response = await self._ask(address, context, self._name, for_same_server)
+        response = await self._send(address, context, self._name, for_same_server)
         self._addresses = tuple(dict.fromkeys((address, *self._addresses)))
         return response
 
     async def _invited_context(self, address: str) -> SSLContext:
-        response = await self._ask(address, client_context(is_verified=False), self._name, ShowAuthority())
+        response = await self._send(address, client_context(is_verified=False), self._name, ShowAuthority())
         authority = next((each for each in shown_authorities(response) if fingerprint(each) == self._fingerprint), None)
         if authority is None:
             raise Unavailable(f"{address}: it does not have the invitation's CA")
@@ -129,7 +129,7 @@ class _InvitingProvider:
             return ShowAuthority()
 
         try:
-            await self._ask(address, client_context(authorities="".join(replaced.authorities)), replaced.server_name, note)
+            await self._send(address, client_context(authorities="".join(replaced.authorities)), replaced.server_name, note)
         except (Unavailable, *INVALID_PEM):
             advice = f"use another -name, or first run rostra link remove {replaced.name}"
             raise Unavailable(f"the link {replaced.name} exists, and its CA does not verify this provider: {advice}") from None

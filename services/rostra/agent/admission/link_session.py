@@ -70,15 +70,15 @@ class ProviderSession:
         except (*INVALID_PEM, RostraError):
             raise Unavailable("the link's stored key or CA is corrupt: remove the link, and add it again") from None
 
-        async def ask(address: str) -> AdmissionResponse:
-            response = await self._environment.ask(address, context, link.server_name, partial(signed, report, key))
+        async def send_to(address: str) -> AdmissionResponse:
+            response = await self._environment.send(address, context, link.server_name, partial(signed, report, key))
             _credentials_in(response, link)
             self._last_address = address
             self._cluster = response.cluster
             return response
 
         addresses = sorted(at_hosts(link.issuers, link.hosts), key=lambda address: address != self._last_address)
-        credentials = _credentials_in(await ask_any(addresses, ask), link)
+        credentials = _credentials_in(await send_to_any(addresses, send_to), link)
         self._take(credentials)
         return credentials.link
 
@@ -111,8 +111,8 @@ class ProviderSession:
         return connect_to_provider(address, credentials, link.server_name)
 
 
-async def ask_any(
-    addresses: Sequence[str], ask: Callable[[str], Awaitable[AdmissionResponse]], *, is_sequential: bool = False
+async def send_to_any(
+    addresses: Sequence[str], send_to: Callable[[str], Awaitable[AdmissionResponse]], *, is_sequential: bool = False
 ) -> AdmissionResponse:
     """Tries the addresses in order, and returns the first response.
 
@@ -121,9 +121,9 @@ async def ask_any(
     """
     reasons = {address: f"{address}: no response" for address in addresses}
 
-    async def ask_one(address: str) -> AdmissionResponse | PermissionDenied:
+    async def try_address(address: str) -> AdmissionResponse | PermissionDenied:
         try:
-            return await servers.first_response([address], ask)  # follows a referral to the catalog's host
+            return await servers.first_response([address], send_to)  # follows a referral to the catalog's host
         except PermissionDenied as refusal:
             return refusal
         except Unavailable as error:
@@ -132,7 +132,7 @@ async def ask_any(
 
     next_after_s = ROUND_S if is_sequential else min(NEXT_SERVER_S, ROUND_S / (len(addresses) + 2))
     try:
-        result = await first_response([partial(ask_one, each) for each in addresses], next_after_s=next_after_s, within_s=ROUND_S)
+        result = await first_response([partial(try_address, each) for each in addresses], next_after_s=next_after_s, within_s=ROUND_S)
     except RostraError:
         raise Unavailable(printable("; ".join(sorted(set(reasons.values()))) or "no address of the provider is known")) from None
     if isinstance(result, PermissionDenied):

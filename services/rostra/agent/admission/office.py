@@ -70,7 +70,7 @@ class Office:
         self._names = names
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S, "too many refused requests from this address")
 
-    async def answer(self, request: Request, host: str) -> AdmissionResponse:
+    async def handle(self, request: Request, host: str) -> AdmissionResponse:
         """Returns the response to a request from ``host``; errors become error responses. Each call must run in its own task."""
         kind = "admit" if isinstance(request, Admit | AdmitLink) else "renew"
         CLIENT.set(host)

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from rostra.agent.admission.exchange import AdmissionResponse, Request, ShowAuthority, ask
+from rostra.agent.admission.exchange import AdmissionResponse, Request, ShowAuthority, send_request
 from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.housekeeping import next_round
 from rostra.common.model.addresses import host_port, reachable_ip, same_host
@@ -53,7 +53,7 @@ class CatalogPort(AdmissionPort):
     async def _request_release(self, host: str) -> None:
         with suppress(RostraError, TimeoutError):
             async with asyncio.timeout(RELEASE_S / 2):
-                await ask(host_port(host, self._port), client_context(is_verified=False), "server", ShowAuthority(needs_port=True))
+                await send_request(host_port(host, self._port), client_context(is_verified=False), "server", ShowAuthority(needs_port=True))
 
 
 class Referral(Part):
@@ -66,7 +66,7 @@ class Referral(Part):
     name = "admission referral"
 
     def __init__(self, bind: str, port: int, tls: ssl.SSLContext, own_host: str, processes: Callable[[], Sequence[NodeProcess]]) -> None:
-        self._listener = AdmissionPort(bind, port, tls, self._answer)
+        self._listener = AdmissionPort(bind, port, tls, self._redirect)
         self._port = port
         self._own_host = own_host
         self._processes = processes
@@ -104,7 +104,7 @@ class Referral(Part):
             return ()
         return tuple(host_port(host, self._port) for host in hosts)
 
-    async def _answer(self, request: Request, host: str) -> AdmissionResponse:
+    async def _redirect(self, request: Request, host: str) -> AdmissionResponse:
         is_claim = isinstance(request, ShowAuthority) and request.needs_port
         if is_claim and any(same_host(host, each.address) for each in this_machine(reads_masks=False).addresses):
             self._is_port_needed = True

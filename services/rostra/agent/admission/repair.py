@@ -163,7 +163,7 @@ class Repair:
         while True:
             addresses = [*known, *await admission_addresses(settings, settings.admission.known_ports), *await own_ports(settings)]
             try:
-                return await first_response(addresses, partial(self._ask, credentials, self._directory.authority not in corrupt))
+                return await first_response(addresses, partial(self._fetch_from, credentials, self._directory.authority not in corrupt))
             except PermissionDenied as error:
                 raise RostraError(f"{files}: damaged, and the servers send no new one ({error}): {self._directory.way_back()}") from None
             except NoAnswer as failure:
@@ -174,14 +174,14 @@ class Repair:
                     log.warning("a file is damaged, and no server has sent a new one yet: trying again", extra=extra)
             await asyncio.sleep(TRY_AGAIN_S)
 
-    async def _ask(self, credentials: NodeCredentials, has_authority: bool, address: str) -> AdmissionResponse:
+    async def _fetch_from(self, credentials: NodeCredentials, has_authority: bool, address: str) -> AdmissionResponse:
         name, key = CertificateNames.of(credentials.datacenter, credentials.domain).server, self._directory.key.read_bytes()
         trusted = self._directory.authority.read_text() if has_authority else await self._authority_at(credentials, address, name)
         advertised = self._settings.addresses.advertise
         report = Renew(
             credentials.node, public_part(key).decode(), credentials.token, epoch=credentials.epoch, advertised=advertised, quiet=True
         )
-        response = await self._environment.ask(address, client_context(authorities=trusted), name, partial(signed, report, key))
+        response = await self._environment.send(address, client_context(authorities=trusted), name, partial(signed, report, key))
         if not (
             response.heritage if credentials.is_server else response.certificate and (response.gossip_keys or not self._corrupt_keyrings())
         ):
@@ -191,7 +191,7 @@ class Repair:
     async def _authority_at(self, credentials: NodeCredentials, address: str, name: str) -> str:
         """Fetches the server's CA certificates, and returns the newest CA that this node knows. An older one may have been compromised."""
         newest = credentials.authorities[0] if credentials.authorities else credentials.fingerprint
-        response = await self._environment.ask(address, client_context(is_verified=False), name, ShowAuthority())
+        response = await self._environment.send(address, client_context(is_verified=False), name, ShowAuthority())
         for each in shown_authorities(response):
             if fingerprint(each) == newest:
                 return each.decode()

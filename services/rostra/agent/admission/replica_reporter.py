@@ -54,14 +54,14 @@ class ReplicaReporter(Reporter):
         self._state = STOPPED
         try:
             async with asyncio.timeout(SIGN_OFF_S):
-                await self._ask_any(is_heartbeat=True)
+                await self._send_report(is_heartbeat=True)
         except (RostraError, OSError) as error:
             log.warning("this replica could not sign off; its record expires after an hour", extra={"reason": str(error) or "timeout"})
 
     async def _send_heartbeat(self, now: float) -> None:
         self._next_heartbeat_at = now + HEARTBEAT_S
         try:
-            await self._ask_any(is_heartbeat=True)
+            await self._send_report(is_heartbeat=True)
         except (RostraError, OSError):
             self._next_report_at = now  # a report is retried, logs its failures, and works with every version
 

@@ -74,7 +74,7 @@ class ReportTimes:
             self._pause_s = SHORTEST_PAUSE_S
         return is_wanted and now >= self._not_before
 
-    def answered(self, now: float, *, has_learned: bool) -> None:
+    def on_success(self, now: float, *, has_learned: bool) -> None:
         """Records a successful report. If the response had a new epoch (``has_learned``), another report is due immediately to confirm
         it."""
         if has_learned:

@@ -220,7 +220,7 @@ class Reporter:
         before = self._epoch
         self._is_unconfirmed = not self._is_apart and self._siblings.are_behind(before)
         try:
-            response, chain = await self._keeping_files(self._ask_any()), self._own.material.chain
+            response, chain = await self._keeping_files(self._send_report()), self._own.material.chain
             await self._store(response)
             if self._own.material.chain != chain:
                 note_renewal(self._own, self._environment.date())
@@ -241,7 +241,7 @@ class Reporter:
         if self._must_join:
             with suppress(RostraError):  # the next report tries again
                 await self._keeping_files(self._gossip.join(response.servers))
-        self._times.answered(_now(), has_learned=self._epoch != before)
+        self._times.on_success(_now(), has_learned=self._epoch != before)
         return self._epoch != before
 
     async def _take_from_log(self) -> None:
@@ -326,7 +326,7 @@ class Reporter:
     def _replica_state(self) -> str:
         return ""
 
-    async def _ask_any(self, *, is_heartbeat: bool = False) -> AdmissionResponse:
+    async def _send_report(self, *, is_heartbeat: bool = False) -> AdmissionResponse:
         """Sends the report to the known admission ports until one responds. A heartbeat also skips servers that do not record it."""
         identity, credentials = self._identity, await on_disk(self._credentials)
         key = await on_disk(self._keys.public_key)
@@ -338,18 +338,18 @@ class Reporter:
         tried: set[str] = set()
         reasons: list[Unavailable] = []
 
-        async def ask(address: str) -> AdmissionResponse:
+        async def send_to(address: str) -> AdmissionResponse:
             tried.add(address)
-            response = await self._environment.ask(address, context, self._names.server, for_server)
+            response = await self._environment.send(address, context, self._names.server, for_server)
             if is_heartbeat and not response.is_recorded:
                 raise Unavailable(f"{address}: the server is older than version 0.7, or does not reach the leader")
             return response
 
         if self._is_searching and not self._sees_others():
-            return await fastest_response([each async for group in self._addresses(credentials) for each in group], ask)
+            return await fastest_response([each async for group in self._addresses(credentials) for each in group], send_to)
         async for addresses in self._addresses(credentials):
             try:
-                return await first_response((each for each in random.sample(addresses, len(addresses)) if each not in tried), ask)
+                return await first_response((each for each in random.sample(addresses, len(addresses)) if each not in tried), send_to)
             except NoAnswer as failure:
                 reasons += failure.reasons
         raise NoAnswer(reasons)

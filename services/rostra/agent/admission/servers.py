@@ -33,8 +33,8 @@ class NoAnswer(Unavailable):
         self.reasons = reasons
 
 
-async def first_response(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
-    """Calls ``ask`` for one address after another, and returns the first response. Each address is tried once.
+async def first_response(addresses: Iterable[str], send_to: Callable[[str], Awaitable[Result]]) -> Result:
+    """Calls ``send_to`` for one address after another, and returns the first response. Each address is tried once.
 
     A redirect (``Referred``) is followed only if it comes from one of ``addresses``. Raises ``PermissionDenied`` if a server refuses
     permanently, and ``NoAnswer`` if none responds.
@@ -42,13 +42,13 @@ async def first_response(addresses: Iterable[str], ask: Callable[[str], Awaitabl
     reasons: list[Unavailable] = []
     given = list(addresses)
     waiting = given[::-1]
-    asked: set[str] = set()
+    tried: set[str] = set()
     while waiting:
-        if (address := waiting.pop()) in asked:
+        if (address := waiting.pop()) in tried:
             continue
-        asked.add(address)
+        tried.add(address)
         try:
-            return await ask(address)
+            return await send_to(address)
         except Unavailable as error:
             if isinstance(error, Referred) and error.ports and address in given:
                 waiting += error.ports
@@ -57,9 +57,9 @@ async def first_response(addresses: Iterable[str], ask: Callable[[str], Awaitabl
     raise NoAnswer(reasons)
 
 
-async def fastest_response(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
+async def fastest_response(addresses: Iterable[str], send_to: Callable[[str], Awaitable[Result]]) -> Result:
     """Like ``first_response``, but tries all addresses concurrently, so that unresponsive ones do not delay the others."""
-    attempts = [asyncio.create_task(first_response([each], ask), name="admission: search") for each in dict.fromkeys(addresses)]
+    attempts = [asyncio.create_task(first_response([each], send_to), name="admission: search") for each in dict.fromkeys(addresses)]
     reasons: list[Unavailable] = []
     try:
         for attempt in asyncio.as_completed(attempts):

@@ -23,7 +23,7 @@ def build_admission_port(process: ProcessContext, catalog: CatalogRole) -> Catal
     office = Office(catalog, NodeKeys(settings), CertificateNames.of(process.identity.datacenter, settings.dns.domain))
     tls = server_context(own, protocols=(), ask_clients=False)
     host = host_for_agents(settings.addresses.bind, settings, process.identity)
-    return CatalogPort(host, settings.ports.admission, tls, office.answer, announced_host(settings, process.identity))
+    return CatalogPort(host, settings.ports.admission, tls, office.handle, announced_host(settings, process.identity))
 
 
 def secrets_settings(settings: Settings) -> SecretsSettings:

@@ -45,10 +45,10 @@ def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) 
     alone = identity.server and settings.server.voters_expected == 1 and not (join.start_join or join.retry_join)
     kept_keys = None
     if settings.admission.is_on:
-        from rostra.agent.listeners.authorizer import ask_catalog
+        from rostra.agent.listeners.authorizer import call_catalog
         from rostra.gossip.kept_keys import KeptKeys
 
-        kept_keys = KeptKeys(partial(ask_catalog, process))
+        kept_keys = KeptKeys(partial(call_catalog, process))
     hint = process.own_hint("gossip")
     role = GossipRole(
         identity,

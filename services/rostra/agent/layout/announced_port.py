@@ -24,7 +24,7 @@ from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import ProcessState
 from rostra.common.model.servers import is_server, reads_host_tags, server_address
 from rostra.common.part import Part
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.health import is_only_busy
 from rostra.common.rpc.targets import UNIX
 from rostra.config.addresses.machine import is_unspecified
@@ -193,7 +193,7 @@ async def _error_of_read(channel: aio.Channel) -> str:
     That call needs neither a token nor a leader, and neither the rate limits nor the audit log count it.
     """
     try:
-        await answer_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
+        await response_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
     except RostraError as error:
         return str(error).removeprefix(FOR_CLIENTS) or "no answer"
     return ""

@@ -113,7 +113,7 @@ class NodeIdentity(Part):
         if search.is_confirmed:
             reported = rules.with_id_of_log(search.setup, known, replace(await search.facts_of_gossip(), enforces=known.enforces))
         else:
-            reported, _ = await search.ask()
+            reported, _ = await search.fetch_and_decide()
         survey = await search.survey(known, reported)
         log_id = next((each.log_node_id for each in self._control.node.listed() if each.log_node_id), "")
         wrong_for_s = search.wrong.elapsed_s or 0

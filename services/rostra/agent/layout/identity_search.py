@@ -33,7 +33,7 @@ from rostra.common.files.disk_threads import on_disk
 from rostra.common.listener.addressee import AddressedChannel, describe_node
 from rostra.common.model.identity import Identity
 from rostra.common.model.troubles import FORGET_CLUSTER, OWN_DIRECTORY
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.targets import UNIX, host_name
@@ -116,7 +116,7 @@ class IdentitySearch:
             catch_up = CatchUp(self._settings, self._wiring.certificates, self.gossip)
         while True:
             try:
-                reported, decision = await self.ask()
+                reported, decision = await self.fetch_and_decide()
                 if decision is not Decision.ACCEPT or await self._is_role_free(reported):
                     break
                 self._wiring.reconnect("gossip")
@@ -156,7 +156,7 @@ class IdentitySearch:
         reported = NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
         return replace(reported, takes_log_id=version_order(status.build) >= version_order("0.12"))
 
-    async def ask(self) -> tuple[NodeFacts, Decision]:
+    async def fetch_and_decide(self) -> tuple[NodeFacts, Decision]:
         """Returns gossip's facts, and the decision on them. Raises ``RostraError`` if it does not respond, or its name may be stale."""
         reported = await self.facts_of_gossip()
         survey = None if self._last is None else await self.survey(self._last, reported)
@@ -184,7 +184,7 @@ class IdentitySearch:
         """Returns gossip's process list, or None if gossip is older than 0.11 or does not accept this process as part of its node."""
         stub = ProcessServiceStub(self._wiring.unaddressed("gossip"))
         try:
-            listed: GetListResponse = await answer_of(stub.GetList(GetListRequest(), timeout=RESPONSE_S))
+            listed: GetListResponse = await response_of(stub.GetList(GetListRequest(), timeout=RESPONSE_S))
         except (Unsupported, PermissionDenied):
             return None
         return listed
@@ -194,7 +194,7 @@ class IdentitySearch:
         for address in self._wiring.addresses(source):
             channel = AddressedChannel(self._wiring.channel_at(source, address), lambda: cluster)
             with contextlib.suppress(RostraError):  # a service of another cluster refuses the call
-                await answer_of(is_serving(channel, timeout_s=RESPONSE_S))
+                await response_of(is_serving(channel, timeout_s=RESPONSE_S))
                 return True
         return False
 
@@ -257,7 +257,7 @@ class IdentitySearch:
         has_token = not acl.enabled or acl.tokens.default or (acl.tokens.dns and roles == ("dns",))
         if WITHOUT_LISTENER.issuperset(roles) and "upstreams.catalog" in self._loaded.given and has_token:
             with contextlib.suppress(RostraError):
-                self.is_provisional = await answer_of(is_serving(self._wiring.channel("catalog"), timeout_s=RESPONSE_S))
+                self.is_provisional = await response_of(is_serving(self._wiring.channel("catalog"), timeout_s=RESPONSE_S))
         return NodeFacts(configured(), enforces=not acl.enabled) if self.is_provisional else None
 
 

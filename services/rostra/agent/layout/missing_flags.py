@@ -19,7 +19,7 @@ from rostra.common.model.addresses import reachable_ip, same_host
 from rostra.common.model.processes import ProcessState
 from rostra.common.model.servers import FIRST_START_S
 from rostra.common.part import Part
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.health import is_serving
 from rostra.config import Loaded
 from rostra.config.roles import NEEDS, WANTS
@@ -83,7 +83,7 @@ class MissingFlags(Part):
     async def _seek(self, role: str) -> None:
         process = self._process
         try:
-            await answer_of(is_serving(process.wiring.channel(role), timeout_s=RESPONSE_S))
+            await response_of(is_serving(process.wiring.channel(role), timeout_s=RESPONSE_S))
         except RostraError as error:
             self._sought[role] = str(error)
         else:

@@ -16,12 +16,12 @@ from grpc import aio
 from rostra.agent.context import ProcessContext
 from rostra.agent.control import Control
 from rostra.agent.housekeeping import ROUND_S
-from rostra.agent.listeners.authorizer import ask_catalog
+from rostra.agent.listeners.authorizer import call_catalog
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH
 from rostra.common.model.lag import Lag
 from rostra.common.model.proto import node_to_proto
 from rostra.common.part import Part
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import all_pages
@@ -58,7 +58,7 @@ class NodeRecord(Part):
             try:
                 if self._is_responsible():
                     with acting_for(tokens.for_agent if tokens is not None else ""):
-                        await ask_catalog(self._process, self._sync)
+                        await call_catalog(self._process, self._sync)
             except RostraError as error:
                 self._lag = Lag(self._lag.since if self._lag else started, f"The node cannot register itself: {error}.")
             else:
@@ -73,10 +73,10 @@ class NodeRecord(Part):
 
     async def _sync(self, channel: aio.Channel) -> None:
         catalog, own = CatalogServiceStub(channel), self._process.node_record(self._process.reloader.loaded.settings)
-        stored = (await answer_of(catalog.ListNodeServices(ListNodeServicesRequest(node=own.name, paged=True), timeout=HOLD_S))).node
+        stored = (await response_of(catalog.ListNodeServices(ListNodeServicesRequest(node=own.name, paged=True), timeout=HOLD_S))).node
         differs = own != self._registered or (stored.name, stored.id, stored.address) != (own.name, own.id, own.address)
         if differs and self._is_responsible():
-            await answer_of(catalog.Register(RegisterRequest(registration=Registration(node=node_to_proto(own))), timeout=HOLD_S))
+            await response_of(catalog.Register(RegisterRequest(registration=Registration(node=node_to_proto(own))), timeout=HOLD_S))
             self._registered = own
 
 
@@ -89,7 +89,7 @@ async def has_services(process: ProcessContext, *, needs_proof: bool = False) ->
 
     def read_page(after: str) -> Awaitable[ListNodeServicesResponse]:
         request = ListNodeServicesRequest(node=process.identity.name, paged=True, after=after, without_check_outputs=True)
-        return ask_catalog(process, lambda to: answer_of(CatalogServiceStub(to).ListNodeServices(request, timeout=HOLD_S)))
+        return call_catalog(process, lambda to: response_of(CatalogServiceStub(to).ListNodeServices(request, timeout=HOLD_S)))
 
     try:
         with acting_for(process.tokens.for_agent if process.tokens is not None else ""):

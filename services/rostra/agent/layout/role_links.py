@@ -14,7 +14,7 @@ from rostra.common.loop.beats import next_beat
 from rostra.common.model.lag import Lag
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.rpc.health import is_only_busy
 from rostra.errors import RostraError
@@ -64,7 +64,7 @@ class RoleLink(Part):
         if self._role == "consensus":
             await ConsensusClient(self._channel).get_status(RESPONSE_S)
         else:
-            await answer_of(CatalogStreamServiceStub(self._channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
+            await response_of(CatalogStreamServiceStub(self._channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
 
     def _publish(self) -> None:
         """Reports the connection's state to consensus in this process.

@@ -32,7 +32,7 @@ from rostra.common.role_clients.catalog_stream import CatalogStreamClient, Watch
 from rostra.common.role_clients.messages import Pace
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
-from rostra.views.servers import ask_in_turn
+from rostra.views.servers import try_in_turn
 
 log = logging.getLogger("rostra.agent")
 
@@ -44,19 +44,19 @@ NOTE: Final = "catalog-has-acl"
 OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
 
 
-async def ask_catalog(process: ProcessContext, ask: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
-    """Calls ``ask`` with a channel to this node's catalog or, if it has none, to each server in gossip until one responds."""
+async def call_catalog(process: ProcessContext, call: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
+    """Calls ``call`` with a channel to this node's catalog or, if it has none, to each server in gossip until one responds."""
     wiring, datacenter = process.wiring, process.identity.datacenter
     if wiring.reaches("catalog"):
-        return await ask(wiring.channel("catalog"))
+        return await call(wiring.channel("catalog"))
 
-    async def ask_at(address: str) -> Any:
+    async def call_at(address: str) -> Any:
         async with wiring.connector.connect(address) as channel:
-            return await ask(channel)
+            return await call(channel)
 
     members, _ = await process.gossip().list_members("lan", MemberStatus.ALIVE)
     addresses = [server_address(member) for member in members if is_server(member.tags, datacenter)]
-    return await ask_in_turn(addresses, ask_at, NoServers())
+    return await try_in_turn(addresses, call_at, NoServers())
 
 
 class ListenerAuthorizer:
@@ -100,7 +100,7 @@ class ListenerAuthorizer:
         name = self._process.identity.name if right.resource is Resource.AGENT else ""
         check = AuthorizationCheck(right.resource, right.level, name, is_prefix=right.resource is Resource.NODE)
         try:
-            accessor_id, decisions = await ask_catalog(self._process, lambda channel: AccessClient(channel).explain([check]))
+            accessor_id, decisions = await call_catalog(self._process, lambda channel: AccessClient(channel).explain([check]))
         except Unsupported:
             if self.is_on:
                 raise PermissionDenied(OFF_THERE) from None
@@ -116,7 +116,7 @@ class ListenerAuthorizer:
     async def resolve(self, secret: str) -> Token:
         """Returns the token with this secret, even without a leader. Raises ``RostraError``."""
         with acting_for(secret):  # so that the catalog's own port does not queue the call
-            found = await ask_catalog(
+            found = await call_catalog(
                 self._process, lambda channel: AccessClient(channel).own_token(secret, ReadOptions(Consistency.STALE))
             )
         token: Token = found.value

@@ -99,7 +99,7 @@ def _tcp_listeners(
     recipient: Recipient,
 ) -> Iterator[ProcessListener]:
     """Yields the helpers that authorize TCP callers, and then the listeners: the server port, ``-grpc-addr`` and the port of ``-dev``."""
-    from rostra.agent.listeners.authorizer import ListenerAuthorizer, ask_catalog
+    from rostra.agent.listeners.authorizer import ListenerAuthorizer, call_catalog
     from rostra.agent.tls.peer_names import PeerNames
     from rostra.views.access.senders import CachedSenders, ResolvedSenders
 
@@ -113,7 +113,7 @@ def _tcp_listeners(
     if settings.admission.is_on and own is not None:
         from rostra.agent.listeners.member_check import MemberCheck
 
-        yield (members := MemberCheck(own, expected.server, partial(ask_catalog, process)))
+        yield (members := MemberCheck(own, expected.server, partial(call_catalog, process)))
     if consensus and settings.ports.server > 0:
         address = host_port(host_for_agents(settings.addresses.bind, settings, identity), settings.ports.server)
         served = _for_agents(process, _server_port(process, control, consensus.role, names, permissions))

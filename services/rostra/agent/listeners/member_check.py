@@ -25,7 +25,7 @@ from rostra.common.listener.gate import Refusals
 from rostra.common.listener.link_rules import LINK_METHODS, ONLY_DISCOVERY, REVOKED
 from rostra.common.listener.who_may_call import ListenerKind
 from rostra.common.model.admission import LINK_HOST, MAX_CLAIMS, NODE_URI
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import LINK, LinkMark
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
@@ -34,14 +34,14 @@ from rostra.v1.catalog_stream_pb2 import CheckMembersRequest, CheckMembersRespon
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
 POLL_INTERVAL_S: Final = 1.0
-ASK_S: Final = 5.0
+REQUEST_TIMEOUT_S: Final = 5.0
 REMOVED: Final = (
     "Permission denied: this node was removed from the cluster, or the servers have begun a new one: "
     "no member has the key of its certificate"
 )
 UNKNOWN: Final = "it is not known at present whether this node is a member of the cluster"
 
-AskCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]], Awaitable[CheckMembersResponse]]
+CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]], Awaitable[CheckMembersResponse]]
 
 
 class _Holder:
@@ -71,14 +71,14 @@ class _Holder:
 class MemberCheck:
     """Checks each certificate at its first call, and periodically while it has open calls, between ``start`` and ``stop``.
 
-    ``own`` has the trusted CAs. ``ask_catalog`` calls its argument with a channel to a catalog.
+    ``own`` has the trusted CAs. ``call_catalog`` calls its argument with a channel to a catalog.
     """
 
-    def __init__(self, own: Certificates, server_name: str, ask_catalog: AskCatalog, poll_interval_s: float = POLL_INTERVAL_S) -> None:
+    def __init__(self, own: Certificates, server_name: str, call_catalog: CallCatalog, poll_interval_s: float = POLL_INTERVAL_S) -> None:
         self._own = own
         self._own_key = _key_of(x509.load_pem_x509_certificate(own.material.chain))
         self._server_name = server_name
-        self._ask_catalog = ask_catalog
+        self._call_catalog = call_catalog
         self._poll_interval_s = poll_interval_s
         self._holders: dict[bytes, _Holder] = {}
         """The accepted callers, by certificate."""
@@ -165,7 +165,7 @@ class MemberCheck:
                     self._make_claim(holder)
                     await asyncio.sleep(0)
             if claiming := [holder for holder in holders if holder.claim is not None]:
-                response = await self._ask(())
+                response = await self._check_claims(())
                 due = [holder for holder in claiming if holder.index is None or (response is not None and holder.index != response.index)]
                 for first in range(0, len(due), MAX_CLAIMS):
                     for holder in await self._refused(due[first : first + MAX_CLAIMS]):
@@ -200,7 +200,7 @@ class MemberCheck:
 
     async def _refused(self, holders: Sequence[_Holder]) -> list[_Holder]:
         """Sends the holders' claims to the catalog, and returns the refused holders. If it does not respond, its last decision stands."""
-        response = await self._ask([holder.claim for holder in holders if holder.claim is not None])
+        response = await self._check_claims([holder.claim for holder in holders if holder.claim is not None])
         if response is None:
             return [holder for holder in holders if holder.index is None]
         refused = [holders[position] for position in response.refused]
@@ -210,11 +210,11 @@ class MemberCheck:
             holder.is_removed = response.is_certain
         return refused
 
-    async def _ask(self, claims: Sequence[MemberClaim]) -> CheckMembersResponse | None:
+    async def _check_claims(self, claims: Sequence[MemberClaim]) -> CheckMembersResponse | None:
         request = CheckMembersRequest(claims=claims)
         try:
-            return await self._ask_catalog(
-                lambda channel: answer_of(CatalogStreamServiceStub(channel).CheckMembers(request, timeout=ASK_S))
+            return await self._call_catalog(
+                lambda channel: response_of(CatalogStreamServiceStub(channel).CheckMembers(request, timeout=REQUEST_TIMEOUT_S))
             )
         except Unsupported:  # a catalog of version 0.3; no node can be removed while one is running
             return CheckMembersResponse(

@@ -77,7 +77,7 @@ class _HttpPort(ABC):
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 head = await reader.readuntil(b"\r\n\r\n")
-                status, content_type, body = await self._answer(head.split(b" ", 2)[1])
+                status, content_type, body = await self._respond(head.split(b" ", 2)[1])
                 headers = f"Content-Type: {content_type}\r\nContent-Length: {len(body)}\r\nConnection: close"
                 write_if_open(writer, f"HTTP/1.1 {status}\r\n{headers}\r\n\r\n".encode() + body)
         except (TimeoutError, OSError, IndexError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
@@ -87,7 +87,7 @@ class _HttpPort(ABC):
             _disconnect_if_stalled(writer.transport, SendProgress(writer.transport))
 
     @abstractmethod
-    async def _answer(self, target: bytes) -> tuple[str, str, bytes]:
+    async def _respond(self, target: bytes) -> tuple[str, str, bytes]:
         """Returns the status, the content type and the body."""
 
 
@@ -99,7 +99,7 @@ class StartupProbes(_HttpPort):
     async def start(self) -> None:
         await self._listen()
 
-    async def _answer(self, target: bytes) -> tuple[str, str, bytes]:
+    async def _respond(self, target: bytes) -> tuple[str, str, bytes]:
         if target.partition(b"?")[0] == b"/health/live":
             return "200 OK", "text/plain", b"alive\n"
         return "503 Service Unavailable", "text/plain", f"not ready: {self.reason}\n".encode()
@@ -173,7 +173,7 @@ class MetricsPort(_HttpPort):
                 await self._listen()
                 return
 
-    async def _answer(self, target: bytes) -> tuple[str, str, bytes]:
+    async def _respond(self, target: bytes) -> tuple[str, str, bytes]:
         path, _, query = target.partition(b"?")
         match path:
             case b"/metrics":

@@ -57,7 +57,7 @@ from rostra.common.model.processes import (
 )
 from rostra.common.model.troubles import KINDS, NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
 from rostra.common.part import Part
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.gossip import LAN, WAN, GossipClient
 from rostra.common.rpc.health import is_serving
 from rostra.common.system import boot_id
@@ -521,7 +521,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if not await on_disk(path.is_socket):
             return
         try:
-            await answer_of(is_serving(self._channel_to(path), timeout_s=PROBE_S))
+            await response_of(is_serving(self._channel_to(path), timeout_s=PROBE_S))
         except RostraError:
             self._roster.expect(role)
         else:

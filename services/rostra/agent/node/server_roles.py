@@ -8,7 +8,7 @@ from typing import Any
 from rostra.common.model.addresses import reachable_ip
 from rostra.common.model.identity import Identity
 from rostra.common.model.processes import ProcessState, RoleProcess
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.channels import Connector
 from rostra.errors import Unavailable
 from rostra.v1 import processes_pb2, processes_pb2_grpc
@@ -33,7 +33,7 @@ class ServerRoles(processes_pb2_grpc.RoleServiceServicer):
             response = self._response()
         else:
             async with connector.connect(address) as channel:
-                response = await answer_of(processes_pb2_grpc.RoleServiceStub(channel).ListRoles(processes_pb2.ListRolesRequest()))
+                response = await response_of(processes_pb2_grpc.RoleServiceStub(channel).ListRoles(processes_pb2.ListRolesRequest()))
         if response.node != node:
             raise Unavailable(f"{address} belongs to {response.node}, not to {node}")
         states = {state.value: state for state in ProcessState}

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from grpc import aio
 
 from rostra.common.model.processes import ProcessState
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unsupported
 from rostra.v1.processes_pb2 import NodeProcess, ReportRequest
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
@@ -41,7 +41,7 @@ async def require_role(gossip: aio.Channel, process: NodeProcess) -> None:
     process.state = ProcessState.STOPPED.value
     call = ProcessServiceStub(gossip).Report(iter([ReportRequest(process=process)]), timeout=CONNECT_S, wait_for_ready=True)
     with suppress(PermissionDenied, Unsupported):  # gossip does not list this process
-        await answer_of(call.read())
+        await response_of(call.read())
 
 
 async def wait_while_replaced(gossip: aio.Channel, process: NodeProcess, lacks_catalog: Callable[[], bool]) -> None:

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rostra.common.role_clients.calls import answer_of, messages_of
+from rostra.common.role_clients.calls import messages_of, response_of
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import PermissionDenied, Unavailable, Unsupported
 from rostra.v1 import gossip_pb2
@@ -41,11 +41,11 @@ class ServersGossip:
 
     async def ListMembers(self, request: gossip_pb2.ListMembersRequest, context: Any) -> gossip_pb2.ListMembersResponse:
         connection = await self._servers.connection()
-        return await self._first_response(connection, lambda stub: answer_of(stub.ListMembers(request, timeout=self._servers.hold_s)))
+        return await self._first_response(connection, lambda stub: response_of(stub.ListMembers(request, timeout=self._servers.hold_s)))
 
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
         connection = await self._servers.connection()
-        return await self._first_response(connection, lambda stub: answer_of(stub.ListCoordinates(request, timeout=self._servers.hold_s)))
+        return await self._first_response(connection, lambda stub: response_of(stub.ListCoordinates(request, timeout=self._servers.hold_s)))
 
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
         """Forwards a server's stream. Raises ``Unavailable`` when the views switch servers, because only they detect a frozen server."""
@@ -61,7 +61,7 @@ class ServersGossip:
                 yield message
                 message = await connection.follow(anext(messages, None), min(Reason))
 
-    async def _first_response(self, connection: Connection, ask: Callable[[GossipServiceAsyncStub], Awaitable[T]]) -> T:
+    async def _first_response(self, connection: Connection, call: Callable[[GossipServiceAsyncStub], Awaitable[T]]) -> T:
         first = connection.upstream
         servers = [first, *(each for each in self._upstreams.candidates() if each.address != first.address)]
         failures, without_service = [], []
@@ -69,7 +69,7 @@ class ServersGossip:
             try:
                 with acting_for(self._own_token()):
                     async with asyncio.timeout(self._servers.hold_s if server is servers[-1] else ATTEMPT_S):
-                        return await ask(GossipServiceStub(server.channel))
+                        return await call(GossipServiceStub(server.channel))
             except Unsupported:
                 without_service.append(server.address)
             except PermissionDenied as error:

@@ -17,13 +17,13 @@ from rostra.common.model.election import Election, Voter
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import server_address
 from rostra.common.programs.look_ups import LookUp
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2, raft_pb2
 
 RESPONSE_S: Final = 1.0
 """The timeout for each of the two rounds of calls. Both must fit into the time limit of the status check for servers."""
-MAX_ASKED: Final = 16
+MAX_QUERIED: Final = 16
 """The most addresses that are queried in one round."""
 OWN: Final = ""
 """Stands for the address of this node's consensus, which need not be reachable at the announced one."""
@@ -45,8 +45,8 @@ class Elections:
         """
         alive = [each for each in servers if each.status is MemberStatus.ALIVE]
         has_own = self._process.identity.server and self._process.wiring.reaches("consensus")
-        outcomes = await self._ask_all([*([OWN] if has_own else []), *map(server_address, alive)])
-        outcomes |= await self._ask_all(each.address for each in _newest_voters(outcomes) if each.address not in outcomes)
+        outcomes = await self._query_all([*([OWN] if has_own else []), *map(server_address, alive)])
+        outcomes |= await self._query_all(each.address for each in _newest_voters(outcomes) if each.address not in outcomes)
         statuses = _statuses(outcomes)
         if any(each.leadership.leader for each in statuses):
             return None
@@ -60,7 +60,7 @@ class Elections:
         found = (Voter(node_id := each.tags.get("id", ""), each.name, server_address(each), reasons.get(node_id, "")) for each in alive)
         return Election(tuple(found), has_cluster=False, expected=expected, unjoined=await self._unjoined(alive))
 
-    async def ask(self, address: str) -> Outcome:
+    async def query(self, address: str) -> Outcome:
         """Returns the status of the consensus behind a server port, or why there is none."""
         wiring = self._process.wiring
         try:
@@ -71,9 +71,9 @@ class Elections:
         except RostraError as error:
             return error
 
-    async def _ask_all(self, addresses: Iterable[str]) -> dict[str, Outcome]:
-        asked = list(dict.fromkeys(addresses))[:MAX_ASKED]
-        return dict(zip(asked, await asyncio.gather(*map(self.ask, asked)), strict=True))
+    async def _query_all(self, addresses: Iterable[str]) -> dict[str, Outcome]:
+        targets = list(dict.fromkeys(addresses))[:MAX_QUERIED]
+        return dict(zip(targets, await asyncio.gather(*map(self.query, targets)), strict=True))
 
     async def _unjoined(self, alive: Sequence[Member]) -> tuple[str, ...]:
         """Returns the join addresses at which gossip has no live server.
@@ -94,7 +94,7 @@ class Elections:
                 return known.isdisjoint((each.host, each.port) for each in addresses)
             return False
 
-        results = await asyncio.gather(*map(is_unjoined, entries[:MAX_ASKED]))
+        results = await asyncio.gather(*map(is_unjoined, entries[:MAX_QUERIED]))
         return tuple(entry for entry, is_open in zip(entries, results, strict=False) if is_open)
 
 
@@ -102,7 +102,7 @@ async def _get_status(channel: aio.Channel) -> Status:
     """Calls ``GetStatus`` without the generated stubs, which client agents do not load."""
     request = consensus_pb2.ConsensusServiceGetStatusRequest
     method = channel.unary_unary("/rostra.v1.ConsensusService/GetStatus", request.SerializeToString, Status.FromString)
-    return await answer_of(method(request(), timeout=RESPONSE_S))
+    return await response_of(method(request(), timeout=RESPONSE_S))
 
 
 def _statuses(outcomes: Mapping[str, Outcome]) -> list[Status]:

@@ -39,19 +39,19 @@ class CatalogJudge:
         is_repair = operation is GossipOperation.FORCE_LEAVE
         request_id, timeout_s = secrets.token_bytes(REQUEST_ID_BYTES), FORCE_LEAVE_S if is_repair else call_limit_s(self._servers.hold_s)
 
-        async def ask(channel: aio.Channel, _hold_s: float) -> None:
+        async def authorize_at(channel: aio.Channel, _hold_s: float) -> None:
             try:
                 await CatalogClient(channel).authorize(operation, member, request_id=request_id, timeout_s=timeout_s)
             except Unsupported:
-                await self._ask_older(channel, operation)
+                await self._authorize_at_older_server(channel, operation)
 
         try:
-            await self._servers.ask(ask, Repeat.AT_EACH_SERVER)
+            await self._servers.call_with_retries(authorize_at, Repeat.AT_EACH_SERVER)
         except (Unavailable, Timeout):
             if not is_repair:
                 raise
 
-    async def _ask_older(self, channel: aio.Channel, operation: GossipOperation) -> None:
+    async def _authorize_at_older_server(self, channel: aio.Channel, operation: GossipOperation) -> None:
         """Checks the permission at a server that lacks the authorization call.
 
         Such a server writes no audit record, and does not report whether it has ACLs. If it has them, it can resolve the token.

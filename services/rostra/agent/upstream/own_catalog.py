@@ -45,7 +45,7 @@ class OwnCatalogFirst(Part):
     @property
     def ready(self) -> bool:
         """False while only other servers have responded, so that a rolling update does not spread a wrong ``-catalog``."""
-        return self._state.has_answered or not self._state.is_away
+        return self._state.has_responded or not self._state.is_away
 
     async def run(self) -> None:
         await self._servers.run()

@@ -145,11 +145,11 @@ def in_primary(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:
         name = method.__name__
 
         @functools.wraps(method)
-        async def answer(servicer: Any, request: Any, context: Any) -> Any:
+        async def wrapper(servicer: Any, request: Any, context: Any) -> Any:
             primary: PrimaryWrites = servicer.primary
             elsewhere = await primary.forward(lambda channel: getattr(stub(channel), name), request, context.time_remaining())
             return await method(servicer, request, context) if elsewhere is None else elsewhere
 
-        return answer
+        return wrapper
 
     return decorate

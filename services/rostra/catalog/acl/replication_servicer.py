@@ -21,7 +21,7 @@ from rostra.common.model.access import AccessKind, Replication, Token
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.proto_access import access_record_to_proto
 from rostra.common.model.topics import ACCESS_TOPIC
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import PAGE_BYTES
 from rostra.v1 import acl_pb2, acl_replication_pb2, acl_replication_pb2_grpc
@@ -85,10 +85,10 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
 
         async def there(channel: aio.Channel) -> acl_replication_pb2.GetAclReplicationResponse:
             stub = acl_replication_pb2_grpc.AclReplicationServiceStub(channel)
-            response: acl_replication_pb2.GetAclReplicationResponse = await answer_of(stub.GetAclReplication(request, timeout=HOLD_S))
+            response: acl_replication_pb2.GetAclReplicationResponse = await response_of(stub.GetAclReplication(request, timeout=HOLD_S))
             return response
 
-        return await self._leader.ask(here, there, timeout_s(request.header))
+        return await self._leader.run_on_leader(here, there, timeout_s(request.header))
 
     @property
     def _index(self) -> int:

@@ -76,7 +76,7 @@ from rostra.common.model.proto_access import (
     token_to_proto,
 )
 from rostra.common.model.topics import ACCESS_TOPIC, Topic
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
@@ -225,12 +225,12 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             raise BadRequest("the name of an admitted node has only letters, digits, and inner . - _", field="name")
 
         async def there(channel: aio.Channel) -> Any:
-            return await answer_of(acl_pb2_grpc.AclServiceStub(channel).RemoveAdmittedNode(request, timeout=HOLD_S))
+            return await response_of(acl_pb2_grpc.AclServiceStub(channel).RemoveAdmittedNode(request, timeout=HOLD_S))
 
         with self._audit.record(Change("remove", "node", request.name), request.header.request_id) as recording:
             response: acl_pb2.RemoveAdmittedNodeResponse
             if request.name.lower() == self._node_name.lower():
-                response = await self._leader.ask(members.step_aside, there)
+                response = await self._leader.run_on_leader(members.step_aside, there)
             else:
                 done = await members.remove(request.name, revokes=request.revoke_invitation, author=client_author(caller.accessor_id))
                 response = acl_pb2.RemoveAdmittedNodeResponse(**asdict(done))
@@ -342,7 +342,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             caller.require(Resource.ACL, Level.READ)
         if request.token:
             caller = await self._access.caller(request.token if other is None else other.secret_id)
-        decisions = [decision_to_proto(check.ask(caller.permissions)) for check in checks]
+        decisions = [decision_to_proto(check.evaluate(caller.permissions)) for check in checks]
         return acl_pb2.ExplainAclResponse(decisions=decisions, accessor_id=caller.accessor_id)
 
     @property
@@ -390,7 +390,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         header.request_id = header.request_id or uuid.uuid4().bytes  # a second attempt must return the token of the first one
         wish = Token(str(claimed_id(header.request_id, "bootstrap", secret)), secret or str(uuid.uuid4()), BOOTSTRAP_DESCRIPTION)
 
-        async def answer(*, is_repeated: bool) -> acl_pb2.AclToken:
+        async def respond(*, is_repeated: bool) -> acl_pb2.AclToken:
             with self._audit.record(BeginAccess(wish), header.request_id) as recording:
                 if not is_repeated:
                     await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
@@ -401,13 +401,13 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
         async def there(channel: aio.Channel) -> acl_pb2.AclToken:
             call = getattr(acl_pb2_grpc.AclServiceStub(channel), method)
-            token: acl_pb2.AclToken = (await answer_of(call(request, timeout=HOLD_S))).token
+            token: acl_pb2.AclToken = (await response_of(call(request, timeout=HOLD_S))).token
             return token
 
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has created
-            return await answer(is_repeated=True)
-        return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header))
+            return await respond(is_repeated=True)
+        return await self._leader.run_on_leader(partial(respond, is_repeated=False), there, timeout_s(header))
 
     async def _log_in(
         self, method: AuthMethod, links: Token, meta: Mapping[str, str], header: common_pb2.RequestHeader, *credentials: str

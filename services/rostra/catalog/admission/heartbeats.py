@@ -13,7 +13,7 @@ from rostra.catalog.cluster.presence import Presence
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import fold
 from rostra.common.model.admission import HEARTBEAT_TIMEOUT_S
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.errors import NotLeader, PermissionDenied, RostraError, Unsupported
 from rostra.v1.catalog_stream_pb2 import TrackReplicasRequest, TrackReplicasResponse
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
@@ -42,7 +42,7 @@ class Heartbeats:
     async def record(self, name: str, *, is_disconnected: bool) -> bool:
         """Records the heartbeat of an authenticated replica. Returns False if the leader may have missed it."""
         try:
-            await self._ask_leader(TrackReplicasRequest(name=fold(name), is_disconnected=is_disconnected))
+            await self._call_leader(TrackReplicasRequest(name=fold(name), is_disconnected=is_disconnected))
         except RostraError as error:
             return isinstance(error, Unsupported)  # a leader of version 0.6 expects no heartbeats
         return True
@@ -55,7 +55,7 @@ class Heartbeats:
             return unknown
         term = self._parts.leadership.current.term
         try:
-            return await self._ask_leader(TrackReplicasRequest())
+            return await self._call_leader(TrackReplicasRequest())
         except RostraError as error:
             if isinstance(error, PermissionDenied):
                 self._refused_term = term
@@ -93,8 +93,8 @@ class Heartbeats:
             heartbeats=self.presence.health(now),
         )
 
-    async def _ask_leader(self, request: TrackReplicasRequest) -> TrackReplicasResponse:
+    async def _call_leader(self, request: TrackReplicasRequest) -> TrackReplicasResponse:
         if self._parts.leader.is_here:
             return self.track(request)
         stub = CatalogStreamServiceStub(await self._parts.leader.get())
-        return await answer_of(stub.TrackReplicas(request, timeout=LEADER_TIMEOUT_S))
+        return await response_of(stub.TrackReplicas(request, timeout=LEADER_TIMEOUT_S))

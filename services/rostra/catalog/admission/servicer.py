@@ -40,7 +40,7 @@ from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import KeyAction
 from rostra.common.role_clients.secrets import FOLLOW_S, SavingServer
@@ -220,7 +220,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         stub = SecretsServiceStub(await self._leader.get())
         before = CLIENT.set(client_addresses()[0])  # for the audit log of the leader
         try:
-            return await answer_of(getattr(stub, method)(request, timeout=context.time_remaining()))
+            return await response_of(getattr(stub, method)(request, timeout=context.time_remaining()))
         finally:
             CLIENT.reset(before)
 

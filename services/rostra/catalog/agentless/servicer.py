@@ -84,7 +84,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
             raise BadRequest(f"replica needs a name, and can have at most {MAX_REPORT_BYTES} bytes", field="replica")
         if len(request.heartbeats) > MAX_CARRIED:
             raise BadRequest(f"a report can have at most {MAX_CARRIED} heartbeats", field="heartbeats")
-        return await self._ask_leader("ReportReplica", request, partial(self._take_report, request), CHANGE_ATTEMPT_S)
+        return await self._run_on_leader("ReportReplica", request, partial(self._take_report, request), CHANGE_ATTEMPT_S)
 
     async def _take_report(self, request: agentless_pb2.ReportReplicaRequest) -> agentless_pb2.ReportReplicaResponse:
         presence, replica, now = self._heartbeats.presence, request.replica, asyncio.get_running_loop().time()
@@ -123,9 +123,9 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
                 response.index = call.index
             return response
 
-        return await self._ask_leader(method, request, here, attempt_s)
+        return await self._run_on_leader(method, request, here, attempt_s)
 
-    async def _ask_leader(self, method: str, request: Any, here: Callable[[], Awaitable[Any]], attempt_s: float) -> Any:
+    async def _run_on_leader(self, method: str, request: Any, here: Callable[[], Awaitable[Any]], attempt_s: float) -> Any:
         """Calls ``here`` if this server is the leader. Otherwise forwards the request to the leader."""
 
         async def there(channel: aio.Channel) -> Any:
@@ -136,7 +136,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
             finally:
                 CLIENT.reset(before)
 
-        return await self._leader.ask(here, there, timeout_s(request.header))
+        return await self._leader.run_on_leader(here, there, timeout_s(request.header))
 
     @asynccontextmanager
     async def _until_another_leader(self) -> AsyncIterator[None]:

@@ -39,7 +39,7 @@ class Server(Struct):
     member: RaftMember
     mode: AccessMode | None = None
     """The access mode that the server last reported, which still counts while it is down. None if it has never responded."""
-    was_asked: bool = False
+    was_queried: bool = False
     """Whether at least one attempt to query the server has succeeded or failed."""
     is_up: bool = False
 
@@ -72,7 +72,7 @@ class ServerAgreement:
         self._around = around
         self._observer = observer
         self._servers: dict[str, Server] = {}
-        self._asked_all = asyncio.Event()
+        self._queried_all = asyncio.Event()
         self._wake = asyncio.Event()
         self._has_list = False
         self._is_alone = False
@@ -81,18 +81,18 @@ class ServerAgreement:
         """Whether the other servers have confirmed that access control is off, so that the ACL records are no longer in use."""
         self._refusal = ""
 
-    async def wait_until_asked(self, timeout_s: float) -> None:
+    async def wait_until_queried(self, timeout_s: float) -> None:
         """Waits until every other server has been queried once since the start. Raises ``NotServed`` on timeout."""
         try:
             async with asyncio.timeout(timeout_s):
-                await self._asked_all.wait()
+                await self._queried_all.wait()
         except TimeoutError:
             raise NotServed(self._undecided) from None
 
     def decide(self) -> None:
         """Closes or opens the catalog. Call it after ACL records have changed, before any data is sent."""
-        if self._has_list and all(server.was_asked for server in self._servers.values()):
-            self._asked_all.set()
+        if self._has_list and all(server.was_queried for server in self._servers.values()):
+            self._queried_all.set()
             self._is_cleared |= self._is_alone or any(server.mode is not None for server in self._servers.values())
         refusal = self._find_refusal()
         if refusal != self._refusal:
@@ -135,7 +135,7 @@ class ServerAgreement:
                 for address in self._servers.keys() - following.keys():
                     following[address] = tasks.create_task(self._follow(self._servers[address]), name="catalog: mode of a server")
                 self.decide()
-                if self._refusal != logged and self._asked_all.is_set():
+                if self._refusal != logged and self._queried_all.is_set():
                     logged = self._refusal
                     if logged:
                         log.error("this catalog refuses all requests", extra={"reason": logged})
@@ -170,9 +170,9 @@ class ServerAgreement:
                 async with self._connect(server.member.address, self._identity.datacenter) as channel:
                     while True:
                         await self._listen(server, CatalogStreamClient(channel, self._identity, "catalog", access=AccessMode.OFF))
-                        self._asked(server)
+                        self._mark_queried(server)
                         await asyncio.sleep(RETRY_S)
-            self._asked(server)
+            self._mark_queried(server)
             await asyncio.sleep(INTERVAL_S)
 
     async def _listen(self, server: Server, client: CatalogStreamClient) -> None:
@@ -180,10 +180,10 @@ class ServerAgreement:
         with contextlib.suppress(RostraError):
             async with client.write() as stream:
                 server.mode, server.is_up = stream.access, True
-                self._asked(server)
+                self._mark_queried(server)
                 await stream.receive()
         server.is_up = False
 
-    def _asked(self, server: Server) -> None:
-        server.was_asked = True
+    def _mark_queried(self, server: Server) -> None:
+        server.was_queried = True
         self.decide()

@@ -63,7 +63,7 @@ def check_command(command: Command, caller: Caller, store: Store, *, is_repeated
         return True
     permissions = _CommandCheck(caller, store, is_repeated)
     permissions.check(command)
-    return permissions.was_asked
+    return permissions.required_write
 
 
 def find_refusals(transaction: Transaction, caller: Caller, store: Store, *, is_repeated: bool = False) -> tuple[OperationError, ...]:
@@ -72,10 +72,10 @@ def find_refusals(transaction: Transaction, caller: Caller, store: Store, *, is_
 
 
 class _CommandCheck:
-    """The permission check of one command. Afterwards, ``was_asked`` says whether it required a write permission."""
+    """The permission check of one command. Afterwards, ``required_write`` says whether it required a write permission."""
 
     def __init__(self, caller: Caller, store: Store, is_repeated: bool) -> None:
-        self.was_asked = False
+        self.required_write = False
         self._caller = caller
         self._store = store
         self._is_repeated = is_repeated
@@ -157,7 +157,7 @@ class _CommandCheck:
         service = self._store.services.get((key, fold(service_id))) if service_id else None
         is_gone = service is None and check is None and bool(command.service_id or command.check_id)
         if is_gone and self._is_repeated and self._caller.allows_any(Resource.SERVICE, WRITE):
-            self.was_asked = True  # the first attempt removed the record, and with it the name of its service
+            self.required_write = True  # the first attempt removed the record, and with it the name of its service
         elif service is None or self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(command.node)):
             self._require_on_node(Resource.NODE, command.node)
             if check is not None and check.status is not HealthStatus.PASSING:  # removing a failing check makes the instance healthier
@@ -278,11 +278,11 @@ class _CommandCheck:
             self._require(Resource.KEY, rule_name(operation.key))
 
     def _require(self, resource: Resource, name: str = "") -> None:
-        self.was_asked = True
+        self.required_write = True
         self._caller.require(resource, WRITE, name)
 
     def _require_all(self, resource: Resource, prefix: str) -> None:
-        self.was_asked = True
+        self.required_write = True
         self._caller.require_all(resource, WRITE, prefix)
 
     def _require_on_node(self, resource: Resource, node: str) -> None:
@@ -293,7 +293,7 @@ class _CommandCheck:
 
         ``if_missing`` is the permission that the command would need if the record did not exist.
         """
-        self.was_asked = True
+        self.required_write = True
         if self._caller.allows(resource, WRITE, name):
             return
         if self._caller.allows(resource, Level.READ, name):

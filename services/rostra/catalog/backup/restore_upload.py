@@ -64,7 +64,7 @@ LEFT_FREE_BYTES: Final = 1 << 30
 """The temporary file leaves as much disk space free as it takes itself, up to this amount. The Raft log may be on the same disk, and needs
 room for the same parts."""
 PROGRESS_EVERY_S: Final = 0.2
-MAX_ANSWERED: Final = 1000
+MAX_REPORTED: Final = 1000
 """Maximum number of findings, and of tokens, in the response to a restore."""
 
 
@@ -316,7 +316,7 @@ async def _propose(propose: Callable[[RestorePart], Awaitable[int]], part: Resto
 async def _report(
     index: int, reader: SnapshotReader, maker: PartMaker, part: RestorePart, state: CatalogState, trust: TrustReport | None
 ) -> Restored:
-    """Logs every record that was skipped or changed, and returns the restore's result, which lists the first ``MAX_ANSWERED`` of them."""
+    """Logs every record that was skipped or changed, and returns the restore's result, which lists the first ``MAX_REPORTED`` of them."""
     ended = "it ended with its locks, because a check of it is critical. Is an agent with the node ID from the file running on {}?"
     findings = [
         finding(session, ended.format(session.node))
@@ -349,9 +349,9 @@ async def _report(
         log.log(logging.INFO if each.is_internal else logging.WARNING, event, extra=fields)
     if reader.unlisted:
         log.warning("further records skipped or changed by a restore", extra={"count": reader.unlisted})
-    unlisted = reader.unlisted + len(findings[MAX_ANSWERED:])
+    unlisted = reader.unlisted + len(findings[MAX_REPORTED:])
     return Restored(
-        index, tuple(findings[:MAX_ANSWERED]), unlisted, tuple(warnings), tuple(tokens[:MAX_ANSWERED]), len(tokens[MAX_ANSWERED:])
+        index, tuple(findings[:MAX_REPORTED]), unlisted, tuple(warnings), tuple(tokens[:MAX_REPORTED]), len(tokens[MAX_REPORTED:])
     )
 
 

@@ -142,7 +142,7 @@ def due_changes(seen: Situation, settings: AutopilotConfiguration) -> Iterator[C
                 yield Change(ChangeKind.PROMOTE, learner, "stable")
             elif is_lost(former):
                 yield Change(ChangeKind.REMOVE, former, "its node has another store")
-        if is_lost(learner) and any(each.node_id == learner.node_id and _answers(each, seen) for each in members):
+        if is_lost(learner) and any(each.node_id == learner.node_id and _is_responding(each, seen) for each in members):
             yield Change(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
     yield from _found_by_gossip(seen)
     yield from _dev_voter(seen)
@@ -190,17 +190,17 @@ def _dev_voter(seen: Situation) -> Iterator[Change]:
     voters = [member for member in seen.configuration.members if member.voter]
     dev = [voter for voter in voters if _is_joining_dev(voter, seen)]
     others = [voter for voter in voters if voter not in dev]
-    if dev and others and all(voter.node_id in seen.servers and _answers(voter, seen) for voter in others):
+    if dev and others and all(voter.node_id in seen.servers and _is_responding(voter, seen) for voter in others):
         yield Change(ChangeKind.REMOVE, max(dev, key=is_lost), "a dev agent must not vote")
 
 
 def _is_ready_to_vote(learner: RaftMember, seen: Situation, settings: AutopilotConfiguration) -> bool:
-    since = seen.stable_since.get(store_of(learner)) if _answers(learner, seen) else None
+    since = seen.stable_since.get(store_of(learner)) if _is_responding(learner, seen) else None
     behind = seen.last_index - (learner.match_index or 0)
     return since is not None and seen.now - since >= settings.server_stabilization_time_s and behind <= settings.max_trailing_logs
 
 
-def _answers(member: RaftMember, seen: Situation) -> bool:
+def _is_responding(member: RaftMember, seen: Situation) -> bool:
     """Whether the member is known to be running.
 
     ``is_lost`` is not enough, because a leader measures a member's silence only from the election or from when the member was added. Only

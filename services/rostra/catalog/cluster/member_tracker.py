@@ -27,7 +27,7 @@ log = logging.getLogger("rostra.catalog")
 
 MAX_REAPED: Final = 16_384
 """Maximum number of reaped members that are remembered. The oldest are dropped first."""
-ASK_EVERY_S: Final = 1.0
+PROBE_INTERVAL_S: Final = 1.0
 RESPONSE_S: Final = 2.0
 """Gossip counts as unreachable if it takes longer to respond."""
 
@@ -124,7 +124,7 @@ class MemberTracker:
         backoff = BackOff(self._rng)
         while True:
             try:
-                await run_until_first_ends(follow=self._follow(backoff), ask=self._keep_asking())
+                await run_until_first_ends(follow=self._follow(backoff), ask=self._probe_gossip())
             except RostraError as error:
                 if self.is_current:
                     log.warning("gossip is unreachable: no node is removed until it is back", extra={"reason": str(error)})
@@ -139,16 +139,16 @@ class MemberTracker:
     def _note_heartbeat(self) -> None:
         self._heartbeat_at = asyncio.get_running_loop().time()
 
-    async def _keep_asking(self) -> None:
+    async def _probe_gossip(self) -> None:
         """Raises an error when gossip stops responding.
 
         Gossip is probed only while its heartbeats are overdue. The time by which a heartbeat is late counts toward the timeout.
         """
         while True:
-            await next_beat(ASK_EVERY_S)
-            overdue_s = asyncio.get_running_loop().time() - self._heartbeat_at - ASK_EVERY_S
-            if overdue_s > ASK_EVERY_S / 4:
-                await self._gossip.check_answers(RESPONSE_S - overdue_s if overdue_s < 1.25 * ASK_EVERY_S else RESPONSE_S)
+            await next_beat(PROBE_INTERVAL_S)
+            overdue_s = asyncio.get_running_loop().time() - self._heartbeat_at - PROBE_INTERVAL_S
+            if overdue_s > PROBE_INTERVAL_S / 4:
+                await self._gossip.ping(RESPONSE_S - overdue_s if overdue_s < 1.25 * PROBE_INTERVAL_S else RESPONSE_S)
 
     def _take(self, event: MemberEvent) -> None:
         match event:

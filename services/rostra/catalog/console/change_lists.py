@@ -122,7 +122,7 @@ class ChangeList:
             yield from self._count(self._effects, self._sight.sees_all and not (self._kind or self._query or self._service or self._node))
             yield from self._count(self._keys, self._sight.sees_all_keys and not self._query)
 
-    def answer(self) -> console_pb2.ListChangesResponse:
+    def response(self) -> console_pb2.ListChangesResponse:
         """Returns the response, without ``meta``."""
         return console_pb2.ListChangesResponse(
             now_ms=self._now_ms,

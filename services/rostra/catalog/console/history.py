@@ -70,7 +70,7 @@ class ServiceHistory:
         if len(steps) > MAX_STEPS:
             yield from self._thin_out()
 
-    def answer(self) -> console_pb2.GetServiceHistoryResponse:
+    def response(self) -> console_pb2.GetServiceHistoryResponse:
         """Returns the response, without ``meta``."""
         steps = map(_step_to_proto, reversed(self._steps))
         return console_pb2.GetServiceHistoryResponse(now_ms=self._now_ms, reaches_ms=self._reaches_ms, steps=steps)

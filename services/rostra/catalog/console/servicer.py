@@ -64,7 +64,7 @@ from rostra.common.model.topics import (
     TopicKind,
     keys_topic,
 )
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.long_calls import wait_s
 from rostra.errors import BadRequest, RostraError
 from rostra.v1 import common_pb2, console_pb2, console_pb2_grpc
@@ -197,7 +197,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         history = ServiceHistory(self._state, request, caller, now_ms())
         async for _ in in_slices(history.scan(), await begin_request()):
             pass
-        response = history.answer()
+        response = history.response()
         response.meta.CopyFrom(meta)
         return response
 
@@ -217,7 +217,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         if (response.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN or self._heartbeats.is_refused) and not self._leader.is_here:
             with suppress(RostraError):  # with ACLs but no certificates, the leader responds only to the caller's token
                 leader = ConsoleServiceStub(await self._leader.get())
-                response = await answer_of(leader.CountUnrunChecks(request, timeout=LEADER_TIMEOUT_S / 2))
+                response = await response_of(leader.CountUnrunChecks(request, timeout=LEADER_TIMEOUT_S / 2))
         response.meta.CopyFrom(meta)
         return response
 
@@ -257,7 +257,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         )
         async for _ in in_slices(changes.scan(), await begin_request()):
             pass
-        return changes.answer()
+        return changes.response()
 
     async def _gateways(self, request: console_pb2.ListInstancesRequest) -> common_pb2.GatewayPresence.ValueType:
         """Returns whether a gateway replica is connected, querying the leader if necessary.
@@ -269,7 +269,9 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             with suppress(RostraError):  # with the caller's token, as in CountUnrunChecks
                 leader = ConsoleServiceStub(await self._leader.get())
                 instance = console_pb2.ListInstancesRequest(node=request.node, id=request.id)
-                response: console_pb2.ListInstancesResponse = await answer_of(leader.ListInstances(instance, timeout=LEADER_TIMEOUT_S / 2))
+                response: console_pb2.ListInstancesResponse = await response_of(
+                    leader.ListInstances(instance, timeout=LEADER_TIMEOUT_S / 2)
+                )
                 return response.gateways or gateways
         return gateways
 

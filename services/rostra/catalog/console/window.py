@@ -115,11 +115,11 @@ class Selection(Generic[R]):
             self._last = self._found[-1][0]
 
 
-def row_limit(asked: int) -> int:
+def row_limit(requested: int) -> int:
     """Returns the page size for a requested limit, where 0 means the default. Raises ``BadRequest`` if it is too high."""
-    if asked > MAX_ROWS:
-        raise BadRequest(f"{asked} rows were requested; the maximum is {MAX_ROWS}", field="limit")
-    return asked or DEFAULT_ROWS
+    if requested > MAX_ROWS:
+        raise BadRequest(f"{requested} rows were requested; the maximum is {MAX_ROWS}", field="limit")
+    return requested or DEFAULT_ROWS
 
 
 def _format_cursor(sort_key: SortKey) -> str:

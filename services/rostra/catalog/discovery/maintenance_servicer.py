@@ -33,7 +33,7 @@ from rostra.common.model.maintenance import MAX_REASON_BYTES, MaintenanceOrder
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import is_rostra_agent, is_server
 from rostra.common.model.virtual_nodes import is_virtual
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import CLIENT, client_addresses
 from rostra.errors import BadRequest, Conflict, NotFound, NotReady, PermissionDenied, RostraError, Unsupported
@@ -128,7 +128,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         stub = MaintenanceServiceStub(await self._leader.get())
         before = CLIENT.set(client_addresses()[0])  # for the audit log of the leader
         try:
-            return await answer_of(getattr(stub, method)(request, timeout=context.time_remaining()))
+            return await response_of(getattr(stub, method)(request, timeout=context.time_remaining()))
         finally:
             CLIENT.reset(before)
 

@@ -26,12 +26,12 @@ CHECK_TYPE: Final = "program"
 """The type of an application's checks. It identifies them in lists of checks, which lack the node's metadata."""
 
 
-def program_registration(asked: Registration, before: Registration | None) -> Registration:
+def program_registration(requested: Registration, before: Registration | None) -> Registration:
     """Validates an application's registration, and returns it as the catalog stores it.
 
     ``before`` is the previous registration on the same stream. The general limits on registrations are checked when it is proposed.
     """
-    node, service = asked.node, asked.service
+    node, service = requested.node, requested.service
     if not node.id:
         raise BadRequest("Must provide the ID of the node, a UUID that the program chooses", field="registration.node.id")
     if service is None or not service.name:
@@ -40,7 +40,7 @@ def program_registration(asked: Registration, before: Registration | None) -> Re
     registration = Registration(
         replace(node, meta={**node.meta, **EXTERNAL_NODE}),
         service=service,
-        checks=tuple(_own_check(check, service) for check in asked.checks),
+        checks=tuple(_own_check(check, service) for check in requested.checks),
     )
     if before is not None and _names(registration) != _names(before):
         raise BadRequest("node, names and IDs must stay the same on a stream", field="registration")

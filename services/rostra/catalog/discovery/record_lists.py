@@ -38,12 +38,12 @@ from rostra.common.model.distance import distances_from
 from rostra.common.model.proto import node_to_proto, status_from_proto
 from rostra.common.model.topics import NODES, Topic, TopicKind
 from rostra.common.rpc.fragments import fragment_of
-from rostra.common.rpc.pages import ASK_FOR_PAGES, CHUNK, NamedPage
+from rostra.common.rpc.pages import CHUNK, USE_PAGES_ADVICE, NamedPage
 from rostra.errors import BadRequest, RostraError
 from rostra.v1 import catalog_pb2
 from rostra.v1.common_pb2 import ReadMeta
 
-ASK_FOR_LESS: Final = 'select fewer entries with a filter, or set "paged" instead of "near"'
+TOO_LARGE_ADVICE: Final = 'select fewer entries with a filter, or set "paged" instead of "near"'
 
 ListRequest: TypeAlias = catalog_pb2.ListNodesRequest | catalog_pb2.ListServiceInstancesRequest | catalog_pb2.ListChecksRequest
 ListResponse: TypeAlias = catalog_pb2.ListNodesResponse | catalog_pb2.ListServiceInstancesResponse | catalog_pb2.ListChecksResponse
@@ -197,7 +197,7 @@ class RecordLists:
 
 
 def _page(request: ListRequest, name: str, *, parts: int) -> NamedPage:
-    return NamedPage(request, name, parts=parts, advice=ASK_FOR_LESS if request.near else ASK_FOR_PAGES)
+    return NamedPage(request, name, parts=parts, advice=TOO_LARGE_ADVICE if request.near else USE_PAGES_ADVICE)
 
 
 def _sieve(request: ListRequest, caller: Caller, conditions: Conditions, wanted: Predicate | None) -> tuple[Sieve, bytes | None]:

@@ -80,11 +80,11 @@ class _Program:
         """The log index at which the catalog had the current registration, or 0 if it must still be written."""
         self.interval_s = report_interval_s(grace_s)
 
-    def change(self, asked: Registration) -> None:
+    def change(self, requested: Registration) -> None:
         """Replaces the registration. ``keep`` writes it."""
         if self._registration is None:
-            warn_about_dns_names(asked.service)
-        self._registration, self._index = program_registration(asked, self._registration), 0
+            warn_about_dns_names(requested.service)
+        self._registration, self._index = program_registration(requested, self._registration), 0
 
     async def keep(self) -> int:
         """Creates the session together with the registration, or renews the session and writes any changes.

@@ -61,7 +61,7 @@ from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from rostra.views.instances.responses import watch_responses
 from rostra.views.instances.selected import Selection, service_topic
 
-ASK_LEADER_S: Final = 2.0
+LEADER_TIMEOUT_S: Final = 2.0
 MAX_MEMBER_CHARACTERS: Final = 1024
 _OF_KEYS: Final = {
     GossipOperation.INSTALL_KEY: Change("install", "gossip key"),
@@ -127,7 +127,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         (await self._reads.caller(request.header)).require(Resource.OPERATOR, Level.READ)
         if self._leader.is_here:  # only the leader knows the state of the servers
             return autopilot_state_to_proto(await self._autopilot.state())
-        return autopilot_state_to_proto(await CatalogClient(await self._leader.get()).get_autopilot(ASK_LEADER_S))
+        return autopilot_state_to_proto(await CatalogClient(await self._leader.get()).get_autopilot(LEADER_TIMEOUT_S))
 
     @in_any_datacenter(CatalogServiceStub)
     async def SetAutopilot(self, request: catalog_pb2.SetAutopilotRequest, context: Any) -> catalog_pb2.SetAutopilotResponse:
@@ -167,7 +167,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     ) -> catalog_pb2.AuthorizeOperationResponse:
         operation = _operation(request)
         if self._agreement is not None:  # a catalog that has just started does not know yet whether the cluster uses ACLs
-            await self._agreement.wait_until_asked(min(timeout_s(request.header) or HOLD_S, HOLD_S))
+            await self._agreement.wait_until_queried(min(timeout_s(request.header) or HOLD_S, HOLD_S))
         change = Change("force-leave", "member", request.member) if operation is GossipOperation.FORCE_LEAVE else _OF_KEYS.get(operation)
         with Recording() if change is None else self._audit.record(change, request.header.request_id) as recording:
             (await self._reads.caller_despite_outage(request.header)).require(*operation.right)

@@ -23,7 +23,7 @@ from rostra.common.role_clients.consensus import ConsensusClient, ReadIndexStrea
 from rostra.errors import NoLeader, NotServed, RostraError
 from rostra.views.applied_index import AppliedIndex
 
-ASK_AGAIN_S: Final = 0.02
+RETRY_INTERVAL_S: Final = 0.02
 """Pause after a failed round."""
 DISK_POLL_INTERVAL_S: Final = 0.5
 """While reads wait, consensus is polled at this interval to find out whether its disk is full or hangs."""
@@ -78,7 +78,7 @@ class ReadRounds:
         self._hold_s = hold_s
         self._rng = rng
         self._batches = {consistency: _Batches() for consistency in _ROUNDS}
-        self._asked = asyncio.Event()
+        self._has_work = asyncio.Event()
         self._last_number = 0
         self._read_index = 0
         self._is_cut_off = False
@@ -174,7 +174,7 @@ class ReadRounds:
     async def _round(self, consistency: Consistency) -> int:
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._batches[consistency].filling.append(future)
-        self._asked.set()
+        self._has_work.set()
         return await future
 
     async def _receive(self, stream: ReadIndexStream) -> None:
@@ -183,7 +183,7 @@ class ReadRounds:
 
     async def _send(self, stream: ReadIndexStream) -> None:
         while True:
-            self._asked.clear()
+            self._has_work.clear()
             for consistency, batches in self._batches.items():
                 batches.filling = [future for future in batches.filling if not future.done()]
                 if batches.filling and not batches.sent:
@@ -192,7 +192,7 @@ class ReadRounds:
                     batches.number = self._last_number
                     metrics.READ_ROUNDS.labels(consistency.name.lower()).inc()
                     await stream.send(batches.number, consistency, self._hold_s)
-            await self._asked.wait()
+            await self._has_work.wait()
 
     def _take(self, result: RoundResult) -> None:
         for batches in self._batches.values():
@@ -209,9 +209,9 @@ class ReadRounds:
                 else:
                     batches.filling.append(future)  # this server could not determine the index: retry until the read times out
             if result.error is None:
-                self._asked.set()
+                self._has_work.set()
             else:
-                asyncio.get_running_loop().call_later(ASK_AGAIN_S, self._asked.set)
+                asyncio.get_running_loop().call_later(RETRY_INTERVAL_S, self._has_work.set)
 
     def _stream_lost(self) -> None:
         """Moves the reads of the lost round to the next one."""
@@ -220,4 +220,4 @@ class ReadRounds:
             batches.filling = batches.sent + batches.filling
             batches.sent = []
             batches.number = 0
-        self._asked.set()
+        self._has_work.set()

@@ -278,9 +278,11 @@ class DatacenterRoute:
     async def serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
         for address in self._connections.keys() - {upstream.address}:
             self._leave(address, Reason.BEHIND)
-        answered = asyncio.Event()
+        barrier_done = asyncio.Event()
         try:
-            await run_until_first_ends(route_receiver=self._receive(stream, report, answered), route_sender=self._send(stream, answered))
+            await run_until_first_ends(
+                route_receiver=self._receive(stream, report, barrier_done), route_sender=self._send(stream, barrier_done)
+            )
         finally:
             self._unconfirmed_at = math.inf
             self._is_idle = False
@@ -301,13 +303,13 @@ class DatacenterRoute:
             return []
         return [Pace(round(1000 * IDLE_REPORT_S) if self._is_idle else 0)]
 
-    async def _send(self, stream: WatchStream, answered: asyncio.Event) -> None:
+    async def _send(self, stream: WatchStream, barrier_done: asyncio.Event) -> None:
         while True:
-            answered.clear()
+            barrier_done.clear()
             self._sent_at = self._clock()
             self._unconfirmed_at = min(self._unconfirmed_at, self._sent_at)
             await stream.send(*self._pace(), self._next_barrier())
-            await answered.wait()
+            await barrier_done.wait()
             if not self._is_unused():
                 await asyncio.sleep(BARRIER_S)
                 continue
@@ -315,13 +317,13 @@ class DatacenterRoute:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._used.wait(), UNUSED_BARRIER_S)
 
-    async def _receive(self, stream: WatchStream, event: object, answered: asyncio.Event) -> None:
+    async def _receive(self, stream: WatchStream, event: object, barrier_done: asyncio.Event) -> None:
         while True:
             self._driver.heard(self._clock())
             if isinstance(event, Contact):
                 self._driver.reported(event, self._clock())
             elif isinstance(event, BarrierResponse):
-                answered.set()
+                barrier_done.set()
                 if event.error is None:
                     self._unconfirmed_at = math.inf
                     self._confirm(self._sent_at)

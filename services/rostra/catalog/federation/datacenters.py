@@ -39,7 +39,7 @@ from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, Unavailable
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 
-SERVERS_ASKED: Final = 3
+MAX_HEDGED_SERVERS: Final = 3
 """Maximum number of servers in a datacenter to which the same read is sent."""
 NO_POOL_S: Final = 5.0
 """Delay before gossip is queried again if it has no WAN pool."""
@@ -215,7 +215,7 @@ class DatacenterRouter:
         async with route.chosen() as (connection, channel):
             return await _follow(connection, kind, _call(route, method(channel), request, timeout_s))
 
-    async def ask_soon(self, method: RemoteMethod, request: Any, datacenter: str, within_s: float) -> Any:
+    async def forward_hedged(self, method: RemoteMethod, request: Any, datacenter: str, within_s: float) -> Any:
         """Like ``forward``, for a read that cannot wait for the route to switch servers.
 
         If the chosen server fails or is slow, the read is also sent to others. Their responses count only if ``meta`` shows a leader. Two
@@ -223,21 +223,21 @@ class DatacenterRouter:
         """
         route = await self._route(datacenter)
         try:
-            return await self._ask_several(route, method, request, within_s)
+            return await self._send_hedged(route, method, request, within_s)
         except RostraError:
             if not route.is_closed:
                 raise
-        return await self._ask_several(await self._route(datacenter), method, request, within_s)  # a new certificate has replaced the route
+        return await self._send_hedged(await self._route(datacenter), method, request, within_s)  # a new certificate has replaced the route
 
-    async def _ask_several(self, route: DatacenterRoute, method: RemoteMethod, request: Any, within_s: float) -> Any:
+    async def _send_hedged(self, route: DatacenterRoute, method: RemoteMethod, request: Any, within_s: float) -> Any:
         await route.opened()
         within_s += 2 * route.round_trip_s
 
-        async def ask_chosen() -> Any:
+        async def call_chosen() -> Any:
             async with route.chosen() as (connection, channel):
                 return await _follow(connection, CallKind.REPEATABLE, _call(route, method(channel), request, within_s))
 
-        async def ask_other(address: str) -> Any:
+        async def call_other(address: str) -> Any:
             with route.channel_to(address) as channel:
                 response = await _call(route, method(channel), request, within_s)
             if not response.meta.known_leader:
@@ -245,8 +245,8 @@ class DatacenterRouter:
             return response
 
         others = [each.address for each in route.candidates() if each.address != route.server]
-        spares = [partial(ask_other, address) for address in self._rng.sample(others, min(SERVERS_ASKED - 1, len(others)))]
-        return await first_response([ask_chosen, *spares], next_after_s=within_s / SERVERS_ASKED, within_s=within_s)
+        spares = [partial(call_other, address) for address in self._rng.sample(others, min(MAX_HEDGED_SERVERS - 1, len(others)))]
+        return await first_response([call_chosen, *spares], next_after_s=within_s / MAX_HEDGED_SERVERS, within_s=within_s)
 
     async def forward_stream(
         self, method: RemoteMethod, datacenter: str, first: Any, more: Any = None, kind: CallKind = CallKind.REPEATABLE
@@ -395,14 +395,14 @@ def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda re
     def decorate(method: UnaryMethod) -> UnaryMethod:
         remote, kind = _same_method(stub, method), _kind_of(stub, method)
 
-        async def answer(servicer: Any, request: Any, context: Any) -> Any:
+        async def handle(servicer: Any, request: Any, context: Any) -> Any:
             datacenters: DatacenterRouter = servicer.datacenters
             datacenter = request.header.datacenter
             if not datacenters.is_remote(datacenter):
                 return await method(servicer, request, context)
             return await datacenters.forward(remote, as_forwarded(request), datacenter, context.time_remaining(), kind)
 
-        return answer
+        return handle
 
     return decorate
 
@@ -413,14 +413,14 @@ def stream_in_any_datacenter(stub: Stub) -> Callable[[StreamMethod], StreamMetho
     def decorate(method: StreamMethod) -> StreamMethod:
         remote, kind = _same_method(stub, method), _kind_of(stub, method)
 
-        def answer(servicer: Any, request: Any, context: Any) -> AsyncIterator[Any]:
+        def handle(servicer: Any, request: Any, context: Any) -> AsyncIterator[Any]:
             datacenters: DatacenterRouter = servicer.datacenters
             datacenter = request.header.datacenter
             if not datacenters.is_remote(datacenter):
                 return method(servicer, request, context)
             return datacenters.forward_stream(remote, datacenter, request, kind=kind)
 
-        return answer
+        return handle
 
     return decorate
 

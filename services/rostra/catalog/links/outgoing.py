@@ -96,9 +96,9 @@ class OutgoingLink:
 
     async def _report(self, *, is_quiet: bool) -> None:
         before = (self.state, self.error, self.servers, self.generation)
-        asked = self.current
+        sent = self.current
         try:
-            updated = await self._session.report(asked, is_quiet=is_quiet)
+            updated = await self._session.report(sent, is_quiet=is_quiet)
         except PermissionDenied as error:
             self._fail(LinkState.REFUSED, error)
         except Exception as failure:  # another cluster must not be able to stop this server
@@ -106,7 +106,7 @@ class OutgoingLink:
             if self.state is not LinkState.REFUSED:  # a partition must not make a revoked link usable for stale reads
                 self._fail(LinkState.DOWN, cause)
         else:
-            if self.current is asked:  # otherwise ``follow`` has requested another report
+            if self.current is sent:  # otherwise ``follow`` has requested another report
                 self.current = updated
             if self.state is not LinkState.UP:
                 log.info("link reached its provider", extra={"link": self.name})

@@ -106,7 +106,7 @@ class QueryExecution:
         """
         if datacenter not in await self._others(query.service.failover):
             raise BadRequest("after names a datacenter that the query does not use now: restart from the first page", field="after")
-        await self._ask(datacenter, query, request, response)
+        await self._query_remote(datacenter, query, request, response)
 
     async def _selected(self, query: PreparedQuery, caller: Caller, store: Store, limit: int) -> list[ServiceInstance]:
         """Returns the selected instances in random order: at most ``limit``, or all if ``limit`` is 0."""
@@ -150,14 +150,14 @@ class QueryExecution:
             if response.instances or clock() > end:
                 break
             try:
-                await self._ask(datacenter, query, request, response)
+                await self._query_remote(datacenter, query, request, response)
             except RostraError as error:
                 if not isinstance(error, Unavailable | Timeout) or self._datacenters.is_refused(datacenter):
                     refusal = refusal or error
         if refusal is not None and not response.instances:
             raise refusal
 
-    async def _ask(
+    async def _query_remote(
         self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
         """Adds the instances of another datacenter."""
@@ -173,7 +173,7 @@ class QueryExecution:
             paged=request.paged,
             after=request.after,
         )
-        found = await self._datacenters.ask_soon(_execute, there, datacenter, DATACENTER_S)
+        found = await self._datacenters.forward_hedged(_execute, there, datacenter, DATACENTER_S)
         response.datacenter, response.sorted, response.next = found.datacenter, found.sorted, found.next
         response.meta.may_hide |= found.meta.may_hide
         response.instances.extend(found.instances)

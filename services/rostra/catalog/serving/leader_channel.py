@@ -43,7 +43,7 @@ class LeaderChannel:
             self._leader = (address, self._connect(address, self._datacenter))
         return self._leader[1]
 
-    async def ask(
+    async def run_on_leader(
         self, here: Callable[[], Awaitable[T]], there: Callable[[aio.Channel], Awaitable[T]], timeout_s: float | None = None
     ) -> T:
         """Calls ``here`` if this server is the leader, otherwise ``there`` with a channel to the leader.

@@ -49,8 +49,8 @@ class ClientWrites:
     def admit(self, command: Command, caller: Caller, request_id: bytes) -> Command | None:
         """Authorizes a command, and returns it as it must be proposed.
 
-        Returns None if it required no permission; only ``answer`` can handle that. Raises ``PermissionDenied`` even for a repeated request,
-        because knowing a request ID grants nothing.
+        Returns None if it required no permission; only ``write_when_fresh`` can handle that. Raises ``PermissionDenied`` even for a
+        repeated request, because knowing a request ID grants nothing.
         """
         state = self._driver.state
         if isinstance(command, Transaction):
@@ -58,7 +58,7 @@ class ClientWrites:
         is_covered = check_command(command, caller, state.store, is_repeated=state.results.repeats(request_id, command))
         return _discreet(command, caller) if is_covered else None
 
-    async def answer(
+    async def write_when_fresh(
         self,
         command: Command,
         caller: Caller,

@@ -168,7 +168,7 @@ class Candidate:
     async def _keep_session(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
-            asked = loop.time()
+            sent_at = loop.time()
             try:
                 await self._renew(self._session.id)
             except NotFound:  # the state of this server may not show it yet
@@ -177,9 +177,9 @@ class Candidate:
             except RostraError:
                 await asyncio.sleep(TRY_AGAIN_S)
             else:
-                self._safe_until = asked + self._ttl_s
+                self._safe_until = sent_at + self._ttl_s
                 self._wake.set()
-                await asyncio.sleep(asked + self._ttl_s / RENEWALS - loop.time())
+                await asyncio.sleep(sent_at + self._ttl_s / RENEWALS - loop.time())
 
     async def _follow_key(self) -> None:
         while True:

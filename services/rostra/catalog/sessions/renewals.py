@@ -71,7 +71,7 @@ class SessionRenewals:
 
         with acting_for(token):
             try:
-                ended = await self._leader.ask(here, there)
+                ended = await self._leader.run_on_leader(here, there)
             except RostraError as error:
                 for renewal in renewals.values():
                     _fail(renewal, error)

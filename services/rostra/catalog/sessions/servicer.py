@@ -91,7 +91,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
                 await self._writes.check(right, header)
             return await self._expiry.renew(request.id)
 
-        session, ends_in_s = await self._leader.ask(here, partial(self._renew_there, request.id), timeout_s(header))
+        session, ends_in_s = await self._leader.run_on_leader(here, partial(self._renew_there, request.id), timeout_s(header))
         ends_in_ms = 0 if ends_in_s is None else milliseconds(ends_in_s)
         return sessions_pb2.RenewSessionResponse(session=session_to_proto(session), ends_in_ms=ends_in_ms)
 
@@ -107,7 +107,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         def there(channel: aio.Channel) -> Any:
             return SessionClient(channel).renew_all(request.ids, RENEW_S)
 
-        ended = await self._leader.ask(lambda: self._expiry.renew_all(request.ids), there, timeout_s(request.header))
+        ended = await self._leader.run_on_leader(lambda: self._expiry.renew_all(request.ids), there, timeout_s(request.header))
         return sessions_pb2.RenewSessionsResponse(ended=sorted(ended))
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
@@ -260,7 +260,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
 
     async def _renew_and_catch_up(self, session_id: str) -> None:
         """Renews the session of a candidate. Afterwards the local state shows whether it still holds the lock."""
-        await self._leader.ask(partial(self._expiry.renew, session_id), partial(self._renew_there, session_id), 0.0)
+        await self._leader.run_on_leader(partial(self._expiry.renew, session_id), partial(self._renew_there, session_id), 0.0)
         await self._reads.wait(Consistency.DEFAULT)
 
 

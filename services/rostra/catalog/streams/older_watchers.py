@@ -25,7 +25,7 @@ HUB_ROLES: Final = ("gateway", "dns", "local")
 """The roles in the Hello of an agent. Other clients always get the real cluster ID."""
 MAX_AGENTS: Final = 16_384
 """The maximum number of agents with a suffix. The oldest loses its suffix first, which costs it one more snapshot of each topic."""
-ASK_AGAIN_S: Final = 0.25
+RETRY_DELAY_S: Final = 0.25
 
 
 class OlderWatchers:
@@ -52,7 +52,7 @@ class OlderWatchers:
                 await self._reads.wait_until_fresh(Consistency.DEFAULT)
                 break
             except RostraError:
-                await asyncio.sleep(ASK_AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
         if not self.is_view_ahead(hello, topic, index):
             return False
         suffix = f"+{self._driver.state.position.stamp}"

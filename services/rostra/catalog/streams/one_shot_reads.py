@@ -60,7 +60,7 @@ class OneShotReads:
             return None
         return self._content(Topic(topic.kind, topic.name), caller)
 
-    def answer(
+    def respond(
         self, request: catalog_stream_pb2.Subscribe, topic: Topic, caller: Caller, *, resumes: bool, may_pack: bool, is_fresh: bool
     ) -> SendPart | SendResumed | None:
         """Returns the response to ``Subscribe.once``, or None if the topic needs a regular subscription."""

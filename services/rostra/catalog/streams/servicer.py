@@ -335,7 +335,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                         watch.coming.add(request.subscribe.subscription)
                         await line.add(partial(self._subscribe_in_turn, watch, request.subscribe, stream_tasks))
                     case "subscribe" if request.subscribe.consistency and request.subscribe.once:
-                        self._ask_fresh(watch, request.subscribe, stream_tasks)
+                        self._read_when_fresh(watch, request.subscribe, stream_tasks)
                     case "subscribe":
                         self._subscribe(watch, request.subscribe, stream_tasks)
                     case "unsubscribe":
@@ -376,7 +376,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         except RostraError as error:
             watch.end(error)
 
-    def _ask_fresh(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
+    def _read_when_fresh(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
         """Serves a one-shot read once the state is as fresh as it requires. Under a leader lease, that is immediately."""
         try:
             consistency = consistency_of(request)
@@ -389,12 +389,12 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             return
         if consistency not in watch.gathered:
             watch.gathered[consistency] = []
-            stream_tasks.start(self._answer_gathered(watch, consistency, stream_tasks), "catalog: fresh questions")
+            stream_tasks.start(self._serve_batched_reads(watch, consistency, stream_tasks), "catalog: fresh questions")
         watch.gathered[consistency].append(apart(request))
         watch.waiting_bytes += RESPONSE_BYTES + request.ByteSize()
         watch.coming.add(request.subscription)
 
-    async def _answer_gathered(self, watch: Watcher, consistency: Consistency, stream_tasks: StreamTasks) -> None:
+    async def _serve_batched_reads(self, watch: Watcher, consistency: Consistency, stream_tasks: StreamTasks) -> None:
         """Waits for a fresh state, and serves the batched one-shot reads. Reads that arrive during the wait form the next batch."""
         requests, is_fresh = watch.gathered.pop(consistency), False
         with suppress(RostraError):  # the watcher learns the cause from a barrier
@@ -462,9 +462,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         """Serves a request whose token is resolved: as a one-shot read if requested and possible, otherwise as a subscription."""
         resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
         if request.once and caller is not None and watch.session.response_bytes < MAX_RESPONSE_BYTES:
-            response = self.one_shot_reads.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
+            response = self.one_shot_reads.respond(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
             if response is not None:
-                watch.session.answer(response)
+                watch.session.enqueue(response)
                 if request.mark:
                     index = response.part.index if isinstance(response, SendPart) else request.resume_index
                     self.one_shot_reads.remember(watch.keeper, request.mark, topic, max(index, request.resume_index if resumes else 0))
@@ -510,14 +510,14 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         try:
             consistency = consistency_of(request)
         except BadRequest as error:
-            watch.session.answer_barrier(request.barrier, 0, error)
+            watch.session.respond_to_barrier(request.barrier, 0, error)
             return
         read_index = self._driver.applied.index if consistency is Consistency.STALE else self._reads.local_read_index(consistency)
         if 0 < read_index <= self._driver.applied.index:
-            watch.session.answer_barrier(request.barrier, self._driver.catalog_index(read_index))
+            watch.session.respond_to_barrier(request.barrier, self._driver.catalog_index(read_index))
             return
         if watch.barriers >= MAX_BARRIERS:
-            watch.session.answer_barrier(request.barrier, 0, Busy(f"{MAX_BARRIERS} barriers are pending on this stream"))
+            watch.session.respond_to_barrier(request.barrier, 0, Busy(f"{MAX_BARRIERS} barriers are pending on this stream"))
             return
         watch.barriers += 1
         self.has_waiting.set()
@@ -529,9 +529,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         try:
             index = await self._reads.wait_until_fresh(consistency, request.timeout_ms / 1000 or None, read_index)
         except RostraError as error:
-            watch.session.answer_barrier(request.barrier, self._driver.state.applied_index, error)
+            watch.session.respond_to_barrier(request.barrier, self._driver.state.applied_index, error)
         else:
-            watch.session.answer_barrier(request.barrier, self._driver.catalog_index(index))
+            watch.session.respond_to_barrier(request.barrier, self._driver.catalog_index(index))
             self._note_fresh()
         finally:
             watch.barriers -= 1

@@ -39,14 +39,14 @@ class TopicLists(Servicer):
 
     @stream_in_any_datacenter(CatalogStreamServiceStub)
     async def ListTopic(self, request: ListTopicRequest, context: Any) -> AsyncIterator[ListTopicResponse]:  # noqa: N802
-        selection, asked = _selection(request), request.options
-        consistency = consistency_from_proto(asked.consistency)
+        selection, options = _selection(request), request.options
+        consistency = consistency_from_proto(options.consistency)
         if request.only_if_large and self.large_reads.count_records(selection) <= SMALL:
             await self._access.caller()  # refuses an unknown token
             yield ListTopicResponse(is_small=True)
             return
         found = await self.large_reads.list(
-            selection, consistency, timeout_s(request.header), wait_index=asked.wait_index, wait_s=asked.wait_ms / 1000
+            selection, consistency, timeout_s(request.header), wait_index=options.wait_index, wait_s=options.wait_ms / 1000
         )
         async with aclosing(found.pages):
             meta = self._reads.meta(found.index, consistency, found.contact)

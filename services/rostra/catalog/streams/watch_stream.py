@@ -170,7 +170,7 @@ class WatchState:
 
     def __init__(self, wake: Callable[[], None], *, prompt_barriers: bool = True, receipts: bool = False) -> None:
         self._has_window = receipts
-        self._asked: dict[int, tuple[_Line, int]] = {}
+        self._pending_receipts: dict[int, tuple[_Line, int]] = {}
         """For each outstanding receipt: its queue, and the number of bytes that it acknowledges."""
         self._last_receipt = 0
         self.encoded: set[Topic] = set()
@@ -270,7 +270,7 @@ class WatchState:
             self._recovering.pop(number, None)
             self._end_example(number, subscription)
 
-    def answer(self, send: Send) -> None:
+    def enqueue(self, send: Send) -> None:
         """Queues a message that belongs to no active subscription, for the next turn."""
         self._responses.append(send)
         self.response_bytes += 256 + (len(send.part.entries) if isinstance(send, SendPart) else 0)
@@ -278,17 +278,17 @@ class WatchState:
 
     def refuse(self, number: int, error: RostraError) -> None:
         """Notifies the watcher that a subscription is refused."""
-        self.answer(SendEnded(number, error.with_traceback(None)))  # the traceback would keep the whole batch of requests in memory
+        self.enqueue(SendEnded(number, error.with_traceback(None)))  # the traceback would keep the whole batch of requests in memory
 
-    def answer_barrier(self, barrier: int, index: int, error: RostraError | None = None) -> None:
+    def respond_to_barrier(self, barrier: int, index: int, error: RostraError | None = None) -> None:
         """Responds to a barrier in one of the next turns. Everything up to ``index`` must have been published before this call."""
         self._reached.append(SendReached(barrier, index, error))
         self._wake()
 
     def confirm(self, receipt: int) -> None:
         """Frees the part of the window that a receipt acknowledges. Ignores an unexpected receipt."""
-        if (asked := self._asked.pop(receipt, None)) is not None:
-            asked[0].in_flight -= asked[1]
+        if (pending := self._pending_receipts.pop(receipt, None)) is not None:
+            pending[0].in_flight -= pending[1]
             self._wake()
 
     def send_progress(self, index: int) -> None:
@@ -404,7 +404,7 @@ class WatchState:
         if line.unasked < RECEIPT_BYTES:
             return send
         self._last_receipt += 1
-        self._asked[self._last_receipt], line.unasked = (line, line.unasked), 0
+        self._pending_receipts[self._last_receipt], line.unasked = (line, line.unasked), 0
         return replace(send, receipt=self._last_receipt)
 
     def _next_part(self, number: int, subscription: _WatchedTopic) -> SendPart | None:

@@ -50,7 +50,7 @@ class Watcher:
         """The subscriptions and the messages that wait to be sent."""
         self.listener = Listener(self.session.send_contact)
         """Schedules the heartbeats that report the server's freshness."""
-        self.keeper = Keeper(self.session.answer)
+        self.keeper = Keeper(self.session.enqueue)
         """The one-shot responses that the watcher has cached."""
         self.tokens = StreamTokens(token_watches, wake)
         """The tokens whose permissions the watcher has requested to watch."""

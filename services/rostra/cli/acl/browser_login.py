@@ -29,7 +29,7 @@ RECEIVED: Final = "rostra has received the login response. Close this page, and 
 FOREIGN: Final = "This address is not the answer to this login."
 
 
-def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> ApiResponse:
+def log_in_with_browser(api: Api, method: str, address: str, meta: Mapping[str, str]) -> ApiResponse:
     """Sends the user to the provider, waits for the redirect, and returns the agent's response to ``/v1/acl/oidc/callback``.
 
     Call it only once in a process, because its threads run until the process exits.
@@ -39,7 +39,7 @@ def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> 
         raise BadRequest("-oidc-callback-listen-addr must have a host and a port", field="oidc-callback-listen-addr")
     nonce = secrets.token_urlsafe(32)
     body = {"AuthMethod": method, "RedirectURI": f"http://{address}/oidc/callback", "ClientNonce": nonce, "Meta": meta}
-    url = json.loads(api.ask("POST", "/v1/acl/oidc/auth-url", "logging in", body=json.dumps(body).encode()).body)["AuthURL"]
+    url = json.loads(api.request("POST", "/v1/acl/oidc/auth-url", "logging in", body=json.dumps(body).encode()).body)["AuthURL"]
     inbox = _Inbox(_query(url)["state"])
     try:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -68,7 +68,7 @@ def _call_back(api: Api, body: Mapping[str, str], response: Mapping[str, str]) -
     """Sends the provider's response to the agent. An error response is sent too, so that the server checks its issuer and logs it."""
 
     def send(**more: str) -> ApiResponse:
-        return api.ask("POST", "/v1/acl/oidc/callback", "logging in", body=json.dumps({**body, **more}).encode())
+        return api.request("POST", "/v1/acl/oidc/callback", "logging in", body=json.dumps({**body, **more}).encode())
 
     error = response.get("error", "")
     try:
@@ -103,7 +103,7 @@ class _Inbox:
         ``sys.stdin``."""
         with suppress(OSError), open(0, "rb", buffering=0, closefd=False) as lines:
             for line in filter(None, map(bytes.strip, lines)):
-                if response := self._answer_in(line):
+                if response := self._parse_redirect(line):
                     self.responses.put(response)
                 else:
                     complain(FOREIGN)
@@ -111,7 +111,7 @@ class _Inbox:
     def _serve(self, connection: socket.socket) -> None:
         response = None
         with suppress(OSError), connection, connection.makefile("rb") as request:
-            response = self._answer_in(request.readline(MAX_LINE).rpartition(b" ")[0])
+            response = self._parse_redirect(request.readline(MAX_LINE).rpartition(b" ")[0])
             while request.readline(MAX_LINE).strip():  # unread headers would reset the connection
                 pass
             status, text = ("200 OK", RECEIVED) if response else ("400 Bad Request", FOREIGN)
@@ -119,7 +119,7 @@ class _Inbox:
         if response:  # last, because the process then exits
             self.responses.put(response)
 
-    def _answer_in(self, address: bytes) -> dict[str, str] | None:
+    def _parse_redirect(self, address: bytes) -> dict[str, str] | None:
         query = _query(address.decode(errors="replace"))
         return query if query.get("state") == self._state and ("code" in query or "error" in query) else None
 

@@ -61,7 +61,7 @@ class AccessObjects:
 
     def read(self, key: str, query: Query | None = None) -> Object:
         doing = f'reading {self._kind.name} "{self._shown(key)}"'
-        response = self._api.ask("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
+        response = self._api.request("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
         if response.status == NOT_FOUND:
             field = "name" if self._kind.key == "Name" else "ID"
             detail = f" ({UNKNOWN_TOKEN})" if UNKNOWN_TOKEN.encode() in response.body else ""  # scripts match this text
@@ -118,7 +118,7 @@ class AccessObjects:
         return path_of("acl", self._kind.path, key)
 
     def _write(self, path: str, doing: str, body: Object) -> Object:
-        written: Object = json.loads(self._api.ask("PUT", path, doing, body=json.dumps(body).encode()).body)
+        written: Object = json.loads(self._api.request("PUT", path, doing, body=json.dumps(body).encode()).body)
         return written
 
 

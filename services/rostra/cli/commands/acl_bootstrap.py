@@ -32,7 +32,7 @@ def run(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     secret = _secret_in(options.arguments[0]) if options.arguments else ""
     body = json.dumps({"BootstrapSecret": secret}).encode() if secret else None
-    token = json.loads(Api(options).ask("PUT", "/v1/acl/bootstrap", "Failed ACL bootstrapping", body=body).body)
+    token = json.loads(Api(options).request("PUT", "/v1/acl/bootstrap", "Failed ACL bootstrapping", body=body).body)
     code = show(options, TOKENS, token)
     if secret and token.get("SecretID") != secret:
         raise Unsupported(

@@ -48,7 +48,7 @@ def run(arguments: Sequence[str]) -> int:
     token = AccessObjects(api, TOKENS).whole_id(options.token_of) if options.token_of else "".join(secret)
     names = {"Names": dict(options.name)} if options.name else {}
     body = {"Token": token, "Method": method.upper(), "Path": path, **names}
-    response = json.loads(api.ask("PUT", "/v1/acl/explain", "explaining the request", body=json.dumps(body).encode()).body)
+    response = json.loads(api.request("PUT", "/v1/acl/explain", "explaining the request", body=json.dumps(body).encode()).body)
     if options.format == "json":
         print_json(response)
     else:

@@ -59,7 +59,7 @@ def run_preview(arguments: Sequence[str]) -> int:
     else:
         name, variables = required(options, "name"), dict(options.var)
     path, body = f"/v1/acl/templated-policy/preview/{quote(name)}", json.dumps(variables).encode()
-    response = Api(options).ask("POST", path, f'previewing templated policy "{name}"', body=body)
+    response = Api(options).request("POST", path, f'previewing templated policy "{name}"', body=body)
     return show(options, POLICIES, json.loads(response.body))
 
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any, Final, NoReturn
 
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, answers, clock, first_line, limits, time_ms
+from rostra.cli.console_data import Row, clock, fetch_pages, first_line, limits, time_ms
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_json, print_line, print_text
@@ -69,7 +69,7 @@ def _show(api: Api, options: Namespace) -> None:
         wanted["q"] = options.arguments[0]
     last_ms = round(options.last * 1000) or LAST_MS
     since_ms = time_ms(options.since) if options.since else 0
-    parts = _ask(api, {**wanted, **({"since": str(since_ms)} if since_ms else {"last": f"{last_ms}ms"})})
+    parts = _fetch_changes(api, {**wanted, **({"since": str(since_ms)} if since_ms else {"last": f"{last_ms}ms"})})
     newest = parts[0]
     limited = limits(newest)
     from_ms = since_ms or newest["now_ms"] - last_ms
@@ -98,7 +98,7 @@ def _follow(api: Api, wanted: Mapping[str, str], newest: Mapping[str, Any], form
     while True:
         time.sleep(FOLLOW_S)
         try:
-            parts = _ask(api, {**wanted, "since": str(seen_ms - OVERLAP_MS)})
+            parts = _fetch_changes(api, {**wanted, "since": str(seen_ms - OVERLAP_MS)})
         except RostraError as error:
             complain(f"{error}; next attempt in {RETRY_S:g} s")
             time.sleep(RETRY_S)
@@ -113,8 +113,8 @@ def _follow(api: Api, wanted: Mapping[str, str], newest: Mapping[str, Any], form
         index, seen_ms = max(index, parts[0]["index"]), parts[0]["now_ms"]
 
 
-def _ask(api: Api, query: Mapping[str, str]) -> list[Mapping[str, Any]]:
-    return list(answers(api, "changes", query, "listing the changes", continued_by="before"))
+def _fetch_changes(api: Api, query: Mapping[str, str]) -> list[Mapping[str, Any]]:
+    return list(fetch_pages(api, "changes", query, "listing the changes", continued_by="before"))
 
 
 def _in_order(parts: Sequence[Mapping[str, Any]]) -> list[Row]:

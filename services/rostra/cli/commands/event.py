@@ -40,7 +40,7 @@ def run(arguments: Sequence[str]) -> None:
     query = {name: value for name in ("node", "service", "tag") if (value := getattr(options, name))}
     payload = os.fsencode(options.arguments[0]) if options.arguments else b""
     try:
-        response = Api(options).ask("PUT", path_of("event", "fire", options.name), "firing event", query, payload)
+        response = Api(options).request("PUT", path_of("event", "fire", options.name), "firing event", query, payload)
     except Refused as refused:
         if found := re.search(r"\(Invalid (node|service|tag) filter: (.*)\)$", str(refused)):
             raise BadRequest(f"Failed to compile {found[1]} filter regexp: {found[2]}", field=found[1]) from None

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, answers, clock, duration, first_line, limits
+from rostra.cli.console_data import Row, clock, duration, fetch_pages, first_line, limits
 from rostra.cli.explain.dns_names import FAILING, TAG, Lookup, as_resolved, explain_other, look_up, with_tag
 from rostra.cli.explain.refused_entries import refusals_text, refused_entries
 from rostra.cli.flags import Namespace, Parser, add_http_flags
@@ -98,7 +98,7 @@ def _explain(api: Api, name: str, options: Namespace) -> int:
     name."""
     service = _service(api, name, options.datacenter)
     can_look_up = service.first.get("dns_lookups", False)
-    if service.exists and can_look_up and any(map(_is_answered, service.rows)):
+    if service.exists and can_look_up and any(map(_is_in_dns, service.rows)):
         service = service._replace(rows=as_resolved(service.rows, look_up(api, service.first["dns_name"])))
     if service.exists or "." not in name or not can_look_up or (found := look_up(api, name)) is None:
         return _show(api, service, options)
@@ -140,24 +140,24 @@ def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -
         raise NotFound(f'No instance of "{service}" is visible' if limited else _unknown(api, service, datacenter))
     if first.get("dns_service") == UNKNOWN:
         complain("It is unknown whether the dns service of the agent's node runs. This is what it would return.")
-    rows.sort(key=lambda row: (_is_answered(row), not _reason(row)))
-    answered = sum(map(_is_answered, rows))
+    rows.sort(key=lambda row: (_is_in_dns(row), not _reason(row)))
+    in_dns_count = sum(map(_is_in_dns, rows))
     shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT) or _about_runs(row)]
     if options.format == "json":
         named = {"service": service, "dns_name": first["dns_name"], "dns_ttl_s": first["dns_ttl_s"]}
         limiting = {name: first[name] for name in ("hidden", "known_leader", "dns_service") if name in first}
         listed = {"rows": shown, "refused": refused} if refused else {"rows": shown}
-        print_json({**named, **limiting, "total": len(rows), "dns_answered": answered, **listed})
+        print_json({**named, **limiting, "total": len(rows), "dns_answered": in_dns_count, **listed})
     else:
         print_text(
-            _summary(service, first, rows, answered) if rows else f"{service}: no {'visible ' if limited else ''}instance is in DNS\n"
+            _summary(service, first, rows, in_dns_count) if rows else f"{service}: no {'visible ' if limited else ''}instance is in DNS\n"
         )
         if shown:
             print_text("\n")
             print_table([HEADER, *(_cells(row, first["now_ms"]) for row in shown)], COLOURS)
         if refused:
             print_text(f"\n{refusals_text(refused)}")
-    return exits.OK if answered else exits.NO_MATCH
+    return exits.OK if in_dns_count else exits.NO_MATCH
 
 
 def _explained(api: Api, query: Mapping[str, str]) -> Sequence[Mapping[str, Any]]:
@@ -166,7 +166,7 @@ def _explained(api: Api, query: Mapping[str, str]) -> Sequence[Mapping[str, Any]
     Retries while the status is missing: for thousands of instances, the agent responds before its first calculation has finished.
     """
     for _ in range(TRIES):
-        parts = list(answers(api, "instances", query, "explaining the service", continued_by="after"))
+        parts = list(fetch_pages(api, "instances", query, "explaining the service", continued_by="after"))
         if all(not part["rows"] or any(row["dns"] for row in part["rows"]) for part in parts):
             return parts
         time.sleep(PAUSE_S)
@@ -186,16 +186,16 @@ def _unknown(api: Api, service: str, datacenter: str) -> str:
     return f'There is no service "{service}"; {hint}'
 
 
-def _summary(service: str, first: Mapping[str, Any], rows: Sequence[Row], answered: int) -> str:
+def _summary(service: str, first: Mapping[str, Any], rows: Sequence[Row], in_dns_count: int) -> str:
     instances = f"{'visible ' if first.get('hidden') else ''}{'instance is' if len(rows) == 1 else 'instances are'}"
     name, unknown = first["dns_name"], sum(row["dns"] is None for row in rows)
-    text = f"{service}: {answered} of {len(rows)} {instances} in DNS{f' ({name})' if name else ''}"
+    text = f"{service}: {in_dns_count} of {len(rows)} {instances} in DNS{f' ({name})' if name else ''}"
     text += f"; unknown for {unknown}\n" if unknown else "\n"
     limit = next((row["dns"]["detail"] for row in rows if _reason(row) == LIMIT), "")
     return f"{text}Not every answer has all of them: {limit}\n" if limit else text
 
 
-def _is_answered(row: Row) -> bool:
+def _is_in_dns(row: Row) -> bool:
     return row["dns"] is not None and bool(row["dns"]["answered"])
 
 
@@ -223,7 +223,7 @@ def _cells(row: Row, now_ms: int) -> list[str]:
     check = next((check for check in row["checks"] if check["id"] == detail), None) if reason in ("critical", "warning") else None
     since_ms = (check or row)["since_ms"]
     since = f"{clock(since_ms)} ({duration(now_ms - since_ms)})" if since_ms else ""
-    in_dns = ("partly" if reason else "yes") if _is_answered(row) else UNKNOWN if reason == UNKNOWN else "no"
+    in_dns = ("partly" if reason else "yes") if _is_in_dns(row) else UNKNOWN if reason == UNKNOWN else "no"
     text = _state(check, reason) if check else REASONS[reason].format(detail=detail) if reason in REASONS else reason or row["state"]
     text = "; ".join([text, *_about_runs(row, text)])
     host = f"[{row['address']}]" if ":" in row["address"] else row["address"]

@@ -12,7 +12,7 @@ from rostra.cli.output import complain
 from rostra.errors import BadRequest, RostraError
 
 FORBIDDEN: Final = 403
-ASK_S: Final = 2.0
+MEMBER_QUERY_TIMEOUT_S: Final = 2.0
 """Short, because operators use this command to repair a cluster without a leader, and it must not wait for one."""
 
 
@@ -44,7 +44,7 @@ def run(arguments: Sequence[str]) -> None:
 def _is_member(api: Api, name: str) -> bool | None:
     """Whether the leader lists the node as admitted to a secure cluster. Returns None if the token may not read that list."""
     try:
-        response = api.ask("GET", "/v1/acl/nodes", "listing the nodes", timeout_s=ASK_S)
+        response = api.request("GET", "/v1/acl/nodes", "listing the nodes", timeout_s=MEMBER_QUERY_TIMEOUT_S)
     except Refused as error:
         return None if error.code == FORBIDDEN else False
     except RostraError:

@@ -237,7 +237,7 @@ def _rules_of(policies: AccessObjects, name: str) -> str | None:
 
 def _checked(address: str) -> Agent:
     try:
-        agent = Agent(address if "://" in address else f"https://{address}", is_tls_asked_for=False)
+        agent = Agent(address if "://" in address else f"https://{address}", is_tls_required=False)
     except BadSetting as error:
         raise BadRequest(str(error).replace("address", "-addr", 1), field="addr") from None
     if not agent.url.isprintable():
@@ -275,7 +275,7 @@ def _authorities(api: Api) -> str:
     That file is skipped if an earlier grant wrote it, because it may contain a retired CA. Everything but certificates is removed, because
     the text goes into a shell script.
     """
-    response = api.ask("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
+    response = api.request("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
     texts = [each["RootCert"] for each in json.loads(response.body)["Roots"]] if response.status == OK else []
     if api.settings.ca_file and not (texts and f"/{DIRECTORY}/authority-" in api.settings.ca_file):
         texts.append(text_of(f"@{api.settings.ca_file}", "ca-file"))
@@ -290,7 +290,7 @@ def _candidates(api: Api, own: Object) -> Iterator[str]:
         yield used.url
     for address in configuration.get("HTTPSAddrs") or ():
         if address.startswith("tcp://"):
-            listener = Agent(address.removeprefix("tcp://"), is_tls_asked_for=True)
+            listener = Agent(address.removeprefix("tcp://"), is_tls_required=True)
             if ip_address(listener.host).is_unspecified or listener.host == advertised:
                 yield _url(advertised, listener.port)
             elif not _is_loopback(listener.host):
@@ -313,7 +313,7 @@ def _probed(way: Way, server_names: Sequence[str]) -> Way:
         for name in dict.fromkeys(server_names):
             api = Api(Namespace(http_addr=way.url, ca_file=way.authorities and file.name, tls_server_name=name), {})
             try:
-                api.ask("GET", "/ui/", "trying HTTPS", timeout_s=PROBE_S)
+                api.request("GET", "/ui/", "trying HTTPS", timeout_s=PROBE_S)
             except Refused:
                 return way._replace(server_name=name, console="none at /ui/: start that agent with -ui")
             except Unavailable as error:

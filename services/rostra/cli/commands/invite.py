@@ -44,7 +44,7 @@ def run(arguments: Sequence[str]) -> None:
     if options.policy:
         wish["Policies"] = [{"Name": name} for name in options.policy]
     try:
-        made = json.loads(api.ask("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(wish).encode()).body)
+        made = json.loads(api.request("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(wish).encode()).body)
     except Refused as error:
         if options.edge and (error.code == NOT_IMPLEMENTED or 'unknown field "Edge"' in error.reason):
             raise Unsupported("-edge needs version 0.6 on this agent and on all servers") from None
@@ -98,14 +98,14 @@ def run_revoke(arguments: Sequence[str]) -> None:
         print_line("Revoked the invitation")
         return
     path = path_of("acl", "token", node_accessor(options.node))
-    found = api.ask("GET", path, "reading the token of the node", accepted=(OK, FORBIDDEN, NOT_FOUND))
+    found = api.request("GET", path, "reading the token of the node", accepted=(OK, FORBIDDEN, NOT_FOUND))
     if found.status != OK and b"ACL not found" in found.body:
         api.get("/v1/acl/invitations", "reading the token of the node", list)  # the caller's own token may be the unknown one
         raise NotFound(f"No admitted node has the name {options.node}")
     node = api.get(path_of("catalog", "node", options.node), "reading the node", dict)
     if "consul" in (node.get("Services") or {}):
         raise BadRequest(f"{options.node} is a server: remove it with rostra node remove", field="node")
-    removal = api.ask("DELETE", path_of("acl", "node", options.node), "removing the node", accepted=(OK, NOT_FOUND, NOT_IMPLEMENTED))
+    removal = api.request("DELETE", path_of("acl", "node", options.node), "removing the node", accepted=(OK, NOT_FOUND, NOT_IMPLEMENTED))
     if removal.status == OK:
         for line in what_remains(json.loads(removal.body)):
             complain(line)

@@ -10,7 +10,7 @@ from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.kv.key_history import key_of, talk
 from rostra.cli.kv.key_store import KeyStore
-from rostra.cli.output import can_ask, complain, is_agreed, print_json, print_line, print_table
+from rostra.cli.output import can_prompt, complain, is_agreed, print_json, print_line, print_table
 from rostra.client import history
 from rostra.client.settings import quote
 from rostra.client.values import Version
@@ -59,7 +59,7 @@ def run_disable(arguments: Sequence[str]) -> None:
         "PREFIX",
     )
     options = parser.parse(arguments)
-    if options.arguments and can_ask() and not is_agreed("This deletes all old versions of the prefix. Go on?"):
+    if options.arguments and can_prompt() and not is_agreed("This deletes all old versions of the prefix. Go on?"):
         raise Conflict("Nothing was changed")
     _change(options, "DELETE", PREFIXES, "Disabled the history of prefix", {})
 
@@ -73,7 +73,7 @@ def run_list(arguments: Sequence[str]) -> None:
     api = Api(
         _parser("kv history list", "Lists the prefixes that have key history enabled, and the size of all versions.", "").parse(arguments)
     )
-    found = json.loads(talk(api, history.ask("GET", PREFIXES, {})).body)
+    found = json.loads(talk(api, history.request("GET", PREFIXES, {})).body)
     rows = [(each["Prefix"] or '""', str(each["Keep"]), str(each["CompleteFrom"])) for each in found["Prefixes"]]
     print_table([("Prefix", "Keep", "Complete from"), *rows])
     complain(f"The versions take {found['Bytes'] / 2**20:.1f} of {found['MaxBytes'] / 2**20:g} MiB.")
@@ -90,5 +90,5 @@ def _change(options: Namespace, method: str, path: str, done: str, query: dict[s
         raise BadRequest("Error! Missing argument. If this word is the name of a key, put -- before it")
     api = Api(options)
     name = KeyStore(api).name_of(options.arguments[0], is_prefix=path == PREFIXES)
-    talk(api, history.ask(method, f"{path}/{quote(os.fsencode(name))}", query))
+    talk(api, history.request(method, f"{path}/{quote(os.fsencode(name))}", query))
     print_line(f"Success! {done}: {name}")

@@ -103,7 +103,7 @@ def _write(api: Api, batch: Batch) -> None:
     if len(batch.body) > BODY_SIZE_MAX:
         KeyStore(api).put(first.key, first.value, {"flags": str(first.flags)}, doing)
         return
-    response = api.ask("PUT", "/v1/txn", doing, body=batch.body, accepted=(OK, CONFLICT))
+    response = api.request("PUT", "/v1/txn", doing, body=batch.body, accepted=(OK, CONFLICT))
     if response.status == CONFLICT:
         error = json.loads(response.body)["Errors"][0]
         raise Conflict(f"Error! Failed writing data for key {batch.writes[error['OpIndex']].key}: {error['What']}")

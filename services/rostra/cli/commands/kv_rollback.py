@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.kv.key_history import key_of, moment, print_differences, talk
-from rostra.cli.output import can_ask, complain, is_agreed, print_line, tracked
+from rostra.cli.output import can_prompt, complain, is_agreed, print_line, tracked
 from rostra.client import history
 from rostra.client.values import Version
 from rostra.errors import Conflict
@@ -44,8 +44,8 @@ def run(arguments: Sequence[str]) -> None:
     if rollback.undo_to is None:
         complain("Warning: this cannot be undone, because the prefix keeps only one version.")
     keys = "1 key" if len(rollback.differences) == 1 else f"{len(rollback.differences)} keys"
-    if not options.yes and not (can_ask() and is_agreed(f"Roll back {keys}?")):
-        raise Conflict("Nothing was changed" + ("" if can_ask() else ": without a terminal, a rollback needs -yes"))
+    if not options.yes and not (can_prompt() and is_agreed(f"Roll back {keys}?")):
+        raise Conflict("Nothing was changed" + ("" if can_prompt() else ": without a terminal, a rollback needs -yes"))
     if rollback.undo_to is not None:
         # printed first, because the rollback may stop halfway
         print_line(f"To undo this, run the same command with -to {rollback.undo_to}")

@@ -37,7 +37,7 @@ def run_invite(arguments: Sequence[str]) -> None:
     if not options.policy:
         raise BadRequest("Specify -policy, which selects the nodes and services that the other cluster can see", field="policy")
     body = {"Policies": options.policy, "TTL": options.ttl}
-    offer = _ask(options, "PUT", path_of("links", "inbound", name), "creating the invitation", body)
+    offer = _request(options, "PUT", path_of("links", "inbound", name), "creating the invitation", body)
     for warning in offer["Warnings"]:
         complain(f"Warning: {warning}")
     complain(f"Invitation for the link {name}, valid for one use until {_time(offer['ExpirationTime'])}")
@@ -63,7 +63,7 @@ def run_add(arguments: Sequence[str]) -> None:
     invitation = _read_invitation(_argument(options, "the file that contains the invitation, or - for standard input"))
     servers = [host.strip() for host in options.servers.split(",")] if options.servers else []
     body = {"Invitation": invitation, "Name": options.name, "Servers": servers}
-    link = _ask(options, "PUT", "/v1/links/outbound", "adding the link", body)
+    link = _request(options, "PUT", "/v1/links/outbound", "adding the link", body)
     print_line(f"Added the link {link['Name']}")
     if link["State"] != "up":
         complain(f"Warning: the link is not up yet: {link['Error'] or 'no response'}. rostra link list shows its state.")
@@ -74,7 +74,7 @@ def run_revoke(arguments: Sequence[str]) -> None:
     add_http_flags(parser)
     options = parser.parse(arguments)
     name = _argument(options, "the name of an inbound link; rostra link list shows the names")
-    _ask(options, "DELETE", path_of("links", "inbound", name), "revoking the link")
+    _request(options, "DELETE", path_of("links", "inbound", name), "revoking the link")
     print_line(f"Revoked the link {name}")
 
 
@@ -83,7 +83,7 @@ def run_remove(arguments: Sequence[str]) -> None:
     add_http_flags(parser)
     options = parser.parse(arguments)
     name = _argument(options, "the name of an outbound link; rostra link list shows the names")
-    _ask(options, "DELETE", path_of("links", "outbound", name), "removing the link")
+    _request(options, "DELETE", path_of("links", "outbound", name), "removing the link")
     print_line(f"Removed the link {name}")
     complain("Its credentials remain valid until you run rostra link revoke in the other cluster.")
 
@@ -93,7 +93,7 @@ def run_list(arguments: Sequence[str]) -> None:
     parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     add_http_flags(parser)
     options = parser.parse(arguments)
-    links = _ask(options, "GET", "/v1/links", "listing the links")
+    links = _request(options, "GET", "/v1/links", "listing the links")
     if options.format == "json":
         print_json(links)
         return
@@ -120,10 +120,10 @@ def _read_invitation(path: str) -> str:
         raise
 
 
-def _ask(options: Namespace, method: str, path: str, doing: str, body: object = None) -> Any:
+def _request(options: Namespace, method: str, path: str, doing: str, body: object = None) -> Any:
     data = None if body is None else json.dumps(body).encode()
     try:
-        return json.loads(Api(options).ask(method, path, doing, body=data).body)
+        return json.loads(Api(options).request(method, path, doing, body=data).body)
     except Refused as error:
         if error.code == NOT_IMPLEMENTED or (error.code == NOT_FOUND and (method != "DELETE" or not error.reason)):
             raise Unsupported(f"{error}. Links need version 0.7 on this agent and on all servers") from None

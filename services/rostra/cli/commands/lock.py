@@ -63,9 +63,9 @@ def run(arguments: Sequence[str]) -> int:
     events: Events = SimpleQueue()
     say: Say = _say if options.verbose else lambda _: None
     with Signals(events) as signals, ExitStack() as stack:
-        asked = time.monotonic()
+        requested_at = time.monotonic()
         session, lock = _set_up(api, options, say)
-        renewal = Renewal(session, asked, events)
+        renewal = Renewal(session, requested_at, events)
         stack.callback(renewal.stop)
         _in_thread(_hold, lock, renewal, events)
         if refusal := _refusal(events, options.timeout):
@@ -198,15 +198,15 @@ def _set_up(api: Api, options: Namespace, say: Say) -> tuple[Session, Lock]:
 class Renewal:
     """Renews the session in a thread.
 
-    No other holder can get the lock before ``safe_until``, which each successful renewal extends. ``asked`` is when the session was
+    No other holder can get the lock before ``safe_until``, which each successful renewal extends. ``requested_at`` is when the session was
     requested.
     """
 
-    def __init__(self, session: Session, asked: float, events: Events) -> None:
+    def __init__(self, session: Session, requested_at: float, events: Events) -> None:
         self._session = session
-        self.safe_until = asked + TTL_S
+        self.safe_until = requested_at + TTL_S
         self._is_stopped = False
-        _in_thread(self._keep, asked, events)
+        _in_thread(self._keep, requested_at, events)
 
     def stop(self) -> None:
         self._is_stopped = True
@@ -217,17 +217,17 @@ class Renewal:
             self._renew()
 
     def _renew(self) -> None:
-        asked = time.monotonic()
+        requested_at = time.monotonic()
         self._session.renew()
-        self.safe_until = max(self.safe_until, asked + TTL_S)
+        self.safe_until = max(self.safe_until, requested_at + TTL_S)
 
-    def _keep(self, asked: float, events: Events) -> None:
+    def _keep(self, requested_at: float, events: Events) -> None:
         pause_s = RENEW_S
         while True:
-            time.sleep(max(0.0, asked + pause_s - time.monotonic()))
+            time.sleep(max(0.0, requested_at + pause_s - time.monotonic()))
             if self._is_stopped:
                 return
-            asked, pause_s = time.monotonic(), RENEW_S
+            requested_at, pause_s = time.monotonic(), RENEW_S
             try:
                 self._renew()
             except RostraError as error:

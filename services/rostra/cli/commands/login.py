@@ -52,11 +52,11 @@ def run(arguments: Sequence[str]) -> None:
     with replacing(options.token_sink_file) as sink:  # opened first, so that no token is created that cannot be saved
         if credentials:
             body = {"AuthMethod": options.method, "BearerToken": credentials, "Meta": dict(options.meta)}
-            response = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
+            response = api.request("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
         else:
-            from rostra.cli.acl.browser_login import ask_person
+            from rostra.cli.acl.browser_login import log_in_with_browser
 
-            response = ask_person(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
+            response = log_in_with_browser(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
         token = json.loads(response.body)
         sink.write(token["SecretID"].encode())
     if options.type == "oidc":

@@ -79,7 +79,7 @@ def run_grant(arguments: Sequence[str]) -> None:
         raise BadRequest("Specify either -policy or -no-policy", field="policy")
     body = json.dumps({"Policies": [{"Name": name} for name in options.policy]}).encode()
     path = path_of("acl", "node", options.arguments[0])
-    response = Api(options).ask("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD))
+    response = Api(options).request("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD))
     if response.status != OK:
         raise Unsupported("rostra node grant needs version 0.5 on this agent and on the servers")
     node = json.loads(response.body)
@@ -107,7 +107,7 @@ def run_remove(arguments: Sequence[str]) -> None:
     api, name = Api(options), options.arguments[0]
     _refuse_own_agent(api, name)
     query = {"revoke-invitation": ""} if options.revoke_invitation else {}
-    response = api.ask("DELETE", path_of("acl", "node", name), "removing the node", query, accepted=(OK, NOT_FOUND))
+    response = api.request("DELETE", path_of("acl", "node", name), "removing the node", query, accepted=(OK, NOT_FOUND))
     if response.status != OK:
         api.get("/v1/acl/nodes", "removing the node", list)  # an agent of version 0.3 knows neither path
         raise NotFound(f"No node has the name {name}. If its removal was interrupted, finish with: rostra rotate gossip-key")
@@ -168,7 +168,7 @@ def what_remains(done: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _refuse_own_agent(api: Api, name: str) -> None:
-    own = api.ask("GET", "/v1/agent/self", "reading the name of the agent", accepted=(OK, FORBIDDEN))
+    own = api.request("GET", "/v1/agent/self", "reading the name of the agent", accepted=(OK, FORBIDDEN))
     if own.status == OK and json.loads(own.body)["Config"]["NodeName"].lower() == name.lower():
         raise BadRequest(f"This is the agent of {name}, which could not finish its own removal: run the command on another node")
 

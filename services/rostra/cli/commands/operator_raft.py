@@ -44,7 +44,9 @@ def _last_indexes(api: Api) -> dict[str | None, int]:
     Returns no indexes instead of failing if the leader does not respond, because that is when the list of peers is needed most.
     """
     try:
-        response = api.ask("GET", "/v1/operator/autopilot/health", "getting indexes", accepted=(OK, UNHEALTHY), timeout_s=INDEXES_WAIT_S)
+        response = api.request(
+            "GET", "/v1/operator/autopilot/health", "getting indexes", accepted=(OK, UNHEALTHY), timeout_s=INDEXES_WAIT_S
+        )
         return {server["ID"]: server["LastIndex"] for server in json.loads(response.body)["Servers"] or ()}
     except (RostraError, ValueError, KeyError):
         return {}

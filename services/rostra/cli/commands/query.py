@@ -54,7 +54,7 @@ def run_create(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     (text,) = _arguments(options, "the definition")
     definition = _definition(text)
-    response = Api(options).ask("POST", PATH, "creating the query", body=json.dumps(definition).encode())
+    response = Api(options).request("POST", PATH, "creating the query", body=json.dumps(definition).encode())
     print_line(f"Created query: {json.loads(response.body)['ID']}")
 
 
@@ -101,7 +101,7 @@ def run_execute(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     (name,) = _arguments(options, "the name or ID of a query")
     wanted = {"near": options.near, "limit": str(options.limit or "")}
-    found = _ask(Api(options, prints_lists=True), name, "execute", {key: value for key, value in wanted.items() if value})
+    found = _query_action(Api(options, prints_lists=True), name, "execute", {key: value for key, value in wanted.items() if value})
     instances = found["Nodes"] or []
     if options.format == "json":
         print_json(found)
@@ -116,7 +116,7 @@ def run_explain(arguments: Sequence[str]) -> None:
     parser = _parser("explain", "Shows the prepared query that a name selects, as JSON, with its template filled in.", "NAME")
     options = parser.parse(arguments)
     (name,) = _arguments(options, "a name")
-    print_json(_ask(Api(options), name, "explain", {})["Query"])
+    print_json(_query_action(Api(options), name, "explain", {})["Query"])
 
 
 def _parser(verb: str, description: str, arguments: str = "") -> Parser:
@@ -166,8 +166,8 @@ def _find(api: Api, name: str) -> Query:
     raise NotFound(f'There is no prepared query "{name}"{did_you_mean(name, [query["Name"] for query in queries])}')
 
 
-def _ask(api: Api, name: str, verb: str, wanted: dict[str, str]) -> Query:
-    response = api.ask("GET", path_of("query", name, verb), f'asking for query "{name}"', wanted, accepted=(OK, NOT_FOUND))
+def _query_action(api: Api, name: str, verb: str, wanted: dict[str, str]) -> Query:
+    response = api.request("GET", path_of("query", name, verb), f'asking for query "{name}"', wanted, accepted=(OK, NOT_FOUND))
     if response.status == NOT_FOUND:
         raise NotFound(f'There is no prepared query for the name "{name}"')
     found: Query = json.loads(response.body)

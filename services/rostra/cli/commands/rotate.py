@@ -118,7 +118,7 @@ def change(api: Api, what: Secret) -> None:
         complain(
             "Following the change under way. A server that was removed after it started has the new key. In that case, repeat this command."
         )
-    status = json.loads(api.ask("PUT", f"{PATH}/{what}", f"changing the {name}").body)
+    status = json.loads(api.request("PUT", f"{PATH}/{what}", f"changing the {name}").body)
     try:
         status = _watch(api, what, status)
     except (KeyboardInterrupt, Unavailable, Refused):
@@ -159,7 +159,7 @@ def changes_left(api: Api) -> dict[str, int]:
 
     The result is empty with servers of version 0.4.
     """
-    response = api.ask("GET", f"{PATH}/holders", "reading the invitations", accepted=(200, 404, 409, 501))
+    response = api.request("GET", f"{PATH}/holders", "reading the invitations", accepted=(200, 404, 409, 501))
     holders = json.loads(response.body)["Holders"] if response.status == 200 else ()
     return {each["Name"]: each["ChangesLeft"] for each in holders if each["Kind"] == "invitation"}
 
@@ -211,13 +211,13 @@ def _watch(api: Api, what: str, status: Mapping[str, Any]) -> Mapping[str, Any]:
 
 def _next_status(api: Api, status: Mapping[str, Any]) -> Mapping[str, Any]:
     """Polls the status again after a pause. Retries during an election."""
-    answered_at = time.monotonic()
+    last_response_at = time.monotonic()
     while True:
         time.sleep(POLL_INTERVAL_S * (1 + status["Nodes"] // 250))
         try:
             return _status(api)
         except (Unavailable, Refused) as error:
-            if (isinstance(error, Refused) and error.code < 429) or time.monotonic() - answered_at > GIVE_UP_S:
+            if (isinstance(error, Refused) and error.code < 429) or time.monotonic() - last_response_at > GIVE_UP_S:
                 raise
 
 

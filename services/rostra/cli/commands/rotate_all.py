@@ -26,7 +26,7 @@ from rostra.cli.files import text_of, write_atomically
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
 from rostra.cli.operations.rotation import NODES, Holder, Progress, Seen, Step, key_of, plan, steps, unwanted
-from rostra.cli.output import can_ask, complain, is_agreed, print_line, print_table
+from rostra.cli.output import can_prompt, complain, is_agreed, print_line, print_table
 from rostra.errors import BadRequest, Conflict, RostraError
 
 T = TypeVar("T")
@@ -181,7 +181,7 @@ def _confirm(options: Namespace, progress: Progress, seen: Seen, outgoing: Seque
         named = _names(options.keep_auth_method)
         if method := next((each["Name"] for each in staying if each["Kind"] not in NODES and each["Name"].lower() not in named), None):
             raise Conflict(f"Nothing was changed. Logins by {method} can read secrets: delete it, or add -keep-auth-method {method}")
-    elif not can_ask():
+    elif not can_prompt():
         raise BadRequest("Nothing was changed. Without a terminal, name all your nodes with -keep, and add -yes")
     elif not is_agreed('Do you trust everything that is marked "keep"?'):
         raise Conflict("Nothing was changed. Specify each compromised or unknown node with -stolen")
@@ -243,7 +243,7 @@ def _remove(api: Api, holder: Holder) -> None:
     doing = f"removing the {kind} {name}"
     if kind != "rights":
         what = "node" if kind in NODES else "auth-method" if kind == "auth method" else "token"
-        api.ask("DELETE", path_of("acl", what, name), doing, accepted=(OK, NOT_FOUND))
+        api.request("DELETE", path_of("acl", what, name), doing, accepted=(OK, NOT_FOUND))
         return
     token = api.get(path_of("acl", "token", name), doing, dict)
     plain = {field: token[field] for field in ("AccessorID", "Description", "Local", "NodeIdentities") if field in token}

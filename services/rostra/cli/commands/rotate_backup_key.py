@@ -60,7 +60,7 @@ def change(api: Api, file: Path | None, to: str = "") -> str:
             raise Conflict(f"The setting backup.seal_to comes before the key of the cluster: remove it on {', '.join(own)}, and restart")
         to = _add_key(file)
         print_line(f"Added a new key to {file}. Keep the whole file: earlier backups need the former keys.")
-    response = api.ask("PUT", f"{PATH}/backup-key", "changing the backup key", body=json.dumps({"Key": to}).encode())
+    response = api.request("PUT", f"{PATH}/backup-key", "changing the backup key", body=json.dumps({"Key": to}).encode())
     print_line(f"New backups are sealed to {to}.")
     if older := [each["Node"] for each in json.loads(response.body)["Backups"]["Servers"] if each["Older"]]:
         complain(f"Warning: version 0.4 runs on {', '.join(older)}. If backup.seal_to is set there, that key stays in use.")

@@ -129,7 +129,7 @@ def token_of(api: Api) -> Object | None:
     if not api.has_token:
         return None
     try:
-        token: Object = json.loads(api.ask("GET", "/v1/acl/token/self", "reading the token").body)
+        token: Object = json.loads(api.request("GET", "/v1/acl/token/self", "reading the token").body)
     except Refused as refused:
         if refused.code == FORBIDDEN and "not found" in refused.reason:
             return None

@@ -88,7 +88,7 @@ class SecretsDirectory:
 
     def export(self, servers: Sequence[str] = ()) -> None:
         """Writes the files with the current secrets. Without ``servers``, updates the server addresses of the existing ``cluster.json``."""
-        response = self.api.ask("PUT", f"{PATH}/export", "exporting the secrets")
+        response = self.api.request("PUT", f"{PATH}/export", "exporting the secrets")
         cluster, old = read_cluster_file(json.loads(response.body)["ClusterFile"].encode()), self._cluster_file()
         cluster = replace(cluster, servers=tuple(servers) or (self._updated(old.servers, cluster) if old else cluster.servers))
         pending = self._token_to_delete(cluster.tokens.management)
@@ -104,7 +104,7 @@ class SecretsDirectory:
         with contextlib.suppress(FileNotFoundError, BadRequest, ValueError):
             if token_of(with_token(self._options, read_invitation(decode(file.read_bytes())).secret)) is not None:
                 return
-        response = self.api.ask("PUT", "/v1/acl/invitation", "inviting the replicas", body=b'{"Edge": true, "TTL": "never"}')
+        response = self.api.request("PUT", "/v1/acl/invitation", "inviting the replicas", body=b'{"Edge": true, "TTL": "never"}')
         write_atomically(file.resolve(), f"{json.loads(response.body)['Invitation']}\n".encode())
         print_line(f"Wrote {file}. Distribute it to the replicas now: they cannot start with the old invitation")
 

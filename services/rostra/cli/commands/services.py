@@ -41,7 +41,7 @@ def run_deregister(arguments: Sequence[str]) -> None:
 
 def _from_agent(api: Api, service_id: str, doing: str) -> str:
     """Deregisters a service. Returns an empty string, or the reason why nothing was removed."""
-    response = api.ask("PUT", path_of("agent", "service", "deregister", service_id), doing, body=b"")
+    response = api.request("PUT", path_of("agent", "service", "deregister", service_id), doing, body=b"")
     if "x-rostra-not-registered" not in response.headers:
         return ""
     return f'"{service_id}" is not registered on this node. Find its node with rostra explain SERVICE, and add -node NODE'
@@ -49,7 +49,7 @@ def _from_agent(api: Api, service_id: str, doing: str) -> str:
 
 def _from_catalog(api: Api, node: str, service_id: str, doing: str) -> str:
     """Removes a service from a node in the catalog. Returns an empty string, or the reason why nothing was removed."""
-    found = json.loads(api.ask("GET", path_of("catalog", "node", node), doing).body)
+    found = json.loads(api.request("GET", path_of("catalog", "node", node), doing).body)
     if not found or service_id.lower() not in map(str.lower, found["Services"]):
         return f'the node "{node}" has no service "{service_id}" that this token can read'
     name = found["Node"]["Node"]

@@ -74,12 +74,12 @@ def run(arguments: Sequence[str]) -> int:
     parser.value("format", "json: one object, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     api = Api(options)
-    status = _ask(api)
+    status = _fetch_status(api)
     for _ in range(BACKUP_WAIT_S):
         if not _only_lacks_backup(status):
             break
         time.sleep(1)
-        status = _ask(api)
+        status = _fetch_status(api)
     if options.format == "json":
         print_json(status)
     else:
@@ -95,9 +95,9 @@ def _only_lacks_backup(status: Status) -> bool:
     return [each["subject"] for each in faults] == ["backups"] and BACKUP_IS_DUE in faults[0]["text"]
 
 
-def _ask(api: Api) -> Status:
+def _fetch_status(api: Api) -> Status:
     try:
-        status = json.loads(api.ask("GET", "/v1/console/status", "The gateway does not answer", timeout_s=TIMEOUT_S).body)
+        status = json.loads(api.request("GET", "/v1/console/status", "The gateway does not answer", timeout_s=TIMEOUT_S).body)
     except GatewayElsewhere as error:
         return _only("services", "unknown", "No gateway listens in this container or on this host.", error.ADVICE)
     except Unavailable as error:

@@ -22,7 +22,7 @@ from rostra.cli.processes.process_group import ProcessGroup
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.system import socket_directory
 from rostra.common.telemetry.logs import never_waiting
-from rostra.config.flags import asks_for_help
+from rostra.config.flags import requests_help
 from rostra.config.load import Sources, review
 from rostra.config.node_review import load_node
 from rostra.errors import BadRequest, ConfigError
@@ -52,7 +52,7 @@ HELP: Final = """
 
 def run(arguments: Sequence[str]) -> int:
     parser = _parser()
-    if asks_for_help(arguments):
+    if requests_help(arguments):
         print_text(parser.format_help())
         return exits.OK
     own, arguments = _divide(arguments, parser)
@@ -61,7 +61,7 @@ def run(arguments: Sequence[str]) -> int:
         port, others = _divide(arguments, port_parser := _port_parser())
         if sum(word.startswith("-") for word in own) > 1 or others:
             raise BadRequest("rostra up: -stop, -kill, -start: give one of them for one node, and no other flag but -http-port")
-        print_line(node_control.ask(port_parser.parse(port).http_port, *orders[0]))
+        print_line(node_control.send_request(port_parser.parse(port).http_port, *orders[0]))
         return exits.OK
     if own:
         return local_cluster.run(1 if options.servers is None else options.servers, options.clients, arguments)

@@ -37,7 +37,7 @@ def talk(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result
             return cast(history.Result, end.value)
         except (ClientError, json.JSONDecodeError) as error:
             raise RostraError(f"Error! {error}") from None
-        response = api.ask(method, path, "Error! The request failed", query, body or None, accepted=history.ACCEPTED)
+        response = api.request(method, path, "Error! The request failed", query, body or None, accepted=history.ACCEPTED)
         hides = hides or response.headers.get(FILTERED_HEADER) == "true"
 
 

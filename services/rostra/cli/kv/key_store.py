@@ -81,13 +81,13 @@ class KeyStore:
 
     def put(self, key: str, value: bytes, query: Mapping[str, str] | None = None, doing: str = WRITING) -> Written:
         """Writes the key. The query has flags and at most one condition: ``cas``, ``acquire`` or ``release``."""
-        response = self._api.ask("PUT", path_of_key(key), doing, query, value)
+        response = self._api.request("PUT", path_of_key(key), doing, query, value)
         delay = response.headers.get(DELAY_HEADER, "")
         return Written(response.body.strip() == b"true", float(delay) if delay.replace(".", "", 1).isdecimal() else 0.0)
 
     def delete(self, key: str, query: Mapping[str, str] | None = None, doing: str = "deleting key") -> bool:
         """Deletes the key. Returns whether the condition in the query (``cas``) held."""
-        return self._api.ask("DELETE", path_of_key(key), doing, query).body.strip() == b"true"
+        return self._api.request("DELETE", path_of_key(key), doing, query).body.strip() == b"true"
 
 
 def path_of_key(key: str) -> str:

@@ -52,14 +52,14 @@ class Session:
         """Creates a session. ``behavior`` decides what happens to its locked keys when it is destroyed: ``release`` or ``delete``."""
         doing = "Lock acquisition failed: failed to create session"
         body = json.dumps({"Name": name, "TTL": f"{TTL_S}s", "Behavior": behavior}).encode()
-        return cls(api, json.loads(api.ask("PUT", "/v1/session/create", doing, body=body).body)["ID"])
+        return cls(api, json.loads(api.request("PUT", "/v1/session/create", doing, body=body).body)["ID"])
 
     def renew(self) -> None:
         """Renews the session. Raises ``Refused`` with the code 404 if it no longer exists."""
-        self._api.ask("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=RESPONSE_S)
+        self._api.request("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=RESPONSE_S)
 
     def destroy(self) -> None:
-        self._api.ask("PUT", path_of("session", "destroy", self.id), "ending the session")
+        self._api.request("PUT", path_of("session", "destroy", self.id), "ending the session")
 
 
 class Lock(ABC):

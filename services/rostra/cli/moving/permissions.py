@@ -72,7 +72,7 @@ class PermissionComparison:
             name += f" and {count - 1} more with its links" if count > 1 else ""
             checks = self._authorization_checks(content)
             try:
-                ours, theirs = (_answers(source.api(secret), checks) for source in (first, second))
+                ours, theirs = (_authorize(source.api(secret), checks) for source in (first, second))
             except (Refused, BadRequest) as error:
                 yield Difference("rights of token", name, How.UNKNOWN, shown(str(error).replace(secret, "…")))
                 continue
@@ -111,11 +111,11 @@ def _grant(record: Policy | Role | Token) -> bytes:
     return msgspec.msgpack.encode(Grant(sorted(subjects), sorted(links)))
 
 
-def _answers(api: Api, checks: Sequence[dict[str, str]]) -> list[bool]:
+def _authorize(api: Api, checks: Sequence[dict[str, str]]) -> list[bool]:
     responses = []
     for start in range(0, len(checks), MAX_AUTHORIZATION_CHECKS):
         part = checks[start : start + MAX_AUTHORIZATION_CHECKS]
-        body = api.ask("POST", "/v1/internal/acl/authorize", "asking for rights", body=json.dumps(part).encode()).body
+        body = api.request("POST", "/v1/internal/acl/authorize", "asking for rights", body=json.dumps(part).encode()).body
         try:
             responses += [each.allow for each, _ in zip(msgspec.json.decode(body, type=list[_Authorization]), part, strict=True)]
         except (msgspec.DecodeError, ValueError):

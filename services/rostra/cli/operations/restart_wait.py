@@ -68,7 +68,7 @@ def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollR
     """Polls the cluster once. Even a permission error must persist, because an agent that has just started may not know the token yet."""
 
     def get(path: str) -> Any:
-        return json.loads(api.ask("GET", path, "The query to the agent failed", timeout_s=timeout_s).body)
+        return json.loads(api.request("GET", path, "The query to the agent failed", timeout_s=timeout_s).body)
 
     try:
         cluster = get("/v1/console/cluster")

@@ -74,15 +74,15 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
             raise BadRequest(f"rostra up: {flag}: {count} is not a number from {least} to {most}")
     names = [*(f"server-{each + 1}" for each in range(servers)), *(f"client-{each + 1}" for each in range(clients))]
     nodes = [Node(name, f"127.0.0.{index + 1}", is_server=index < servers) for index, name in enumerate(names)]
-    asked = review(arguments, os.environ)
-    if taken := [flag for key, flag in OWN_KEYS.items() if key in asked.given]:
+    requested = review(arguments, os.environ)
+    if taken := [flag for key, flag in OWN_KEYS.items() if key in requested.given]:
         raise BadRequest(f"rostra up: {', '.join(taken)}: with -servers or -clients, the command sets this for each node; omit the flag")
-    ports = {name: asked.values[f"ports.{name}"] for name in SERVER_PORTS}
+    ports = {name: requested.values[f"ports.{name}"] for name in SERVER_PORTS}
     if not all(has_address(node.address) for node in nodes):
         nodes = on_one_address(nodes, ports)
     with ExitStack() as stack:
         directory = Path(
-            asked.values["data_dir"] or stack.enter_context(tempfile.TemporaryDirectory(prefix="rostra-", dir=socket_directory()))
+            requested.values["data_dir"] or stack.enter_context(tempfile.TemporaryDirectory(prefix="rostra-", dir=socket_directory()))
         )
         flags = {node: ["-ui", *arguments, *_flags_of(node, nodes, directory, ports)] for node in nodes}
         found = review(flags[nodes[0]], os.environ)
@@ -236,7 +236,7 @@ class _Cluster(ProcessGroup):
         """Returns the leader's address according to the node: an empty string if it knows no leader, and None if it does not respond."""
         api = Api(Namespace(http_addr=node.endpoint(self._ports["http"])), environ={})
         try:
-            response = await asyncio.to_thread(api.ask, "GET", "/v1/status/leader", "asking for the leader", timeout_s=RESPONSE_S)
+            response = await asyncio.to_thread(api.request, "GET", "/v1/status/leader", "asking for the leader", timeout_s=RESPONSE_S)
         except Refused:
             return ""
         except Unavailable:

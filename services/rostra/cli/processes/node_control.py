@@ -57,7 +57,7 @@ def listen(port: int) -> Iterator[socket.socket]:
 async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[str]]) -> asyncio.Server:
     """Calls ``obey(verb, node)`` for each request. The response is its result, or its ``RostraError``."""
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             with suppress(OSError, ValueError, TypeError, RecursionError):  # an invalid request, or the client has disconnected
                 if not _is_own_user(writer.get_extra_info("socket")):
@@ -72,10 +72,10 @@ async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[st
         finally:
             writer.close()
 
-    return await asyncio.start_unix_server(answer, sock=listener)
+    return await asyncio.start_unix_server(respond, sock=listener)
 
 
-def ask(port: int, verb: str, name: str) -> str:
+def send_request(port: int, verb: str, name: str) -> str:
     """Sends a request, and returns the response text once it has been carried out. Raises ``RostraError`` on failure."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(RESPONSE_S)

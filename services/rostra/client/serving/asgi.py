@@ -61,7 +61,7 @@ class _Registered:
         await self._app(scope, receive, send)
 
     async def _live(self, scope: Message, receive: Receive, send: Send) -> None:
-        has_answered = False
+        has_responded = False
 
         async def receive_first() -> Message:
             message = await receive()
@@ -70,8 +70,8 @@ class _Registered:
             return message
 
         async def send_first(message: Message) -> None:
-            nonlocal has_answered
-            has_answered = True
+            nonlocal has_responded
+            has_responded = True
             await send(message)
             if message["type"] == "lifespan.startup.complete":
                 self._begin()
@@ -79,10 +79,10 @@ class _Registered:
         try:
             await self._app(scope, receive_first, send_first)
         except Exception:
-            if not has_answered:  # the application does not support lifespan events (Django), but is served anyway
+            if not has_responded:  # the application does not support lifespan events (Django), but is served anyway
                 self._begin()
             raise
-        if not has_answered:
+        if not has_responded:
             self._begin()
 
     def _begin_without_lifespan(self) -> None:

@@ -37,7 +37,7 @@ async def warn_of_loopback(http: Http, service: Service) -> None:
 
 async def _servers(http: Http) -> list[str]:
     try:
-        response = await http.ask("GET", path_of("status", "peers"))
+        response = await http.request("GET", path_of("status", "peers"))
         return response.parsed(lambda peers: [peer.rpartition(":")[0].strip("[]") for peer in peers or ()])
     except ClientError:
         return []

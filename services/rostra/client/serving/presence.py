@@ -212,12 +212,12 @@ class Presence:
         """Raises ``TimeoutError`` if the application's event loop is stuck, because the instance should then not be discovered."""
         if self._application is None:
             return
-        answered = asyncio.Event()
+        responded = asyncio.Event()
         try:
-            self._application.call_soon_threadsafe(self._call, answered.set)
+            self._application.call_soon_threadsafe(self._call, responded.set)
         except RuntimeError:  # the application closed its loop without notice
             self.leave(at_once=True)
-        if not await is_set_within(answered, within):
+        if not await is_set_within(responded, within):
             raise TimeoutError
 
     def _complain(self, text: str) -> None:

@@ -35,7 +35,7 @@ class AuthorizationCheck(Struct, frozen=True):
     is_prefix: bool = False
     is_any: bool = False
 
-    def ask(self, permissions: Permissions) -> AuthorizationDecision:
+    def evaluate(self, permissions: Permissions) -> AuthorizationDecision:
         """Returns the decision for these permissions. For a prefix, it has the lowest level among all matching names."""
         scope = permissions[self.resource]
         decision = (scope.highest if self.is_any else scope.lowest if self.is_prefix else scope.decide)(self.name)

@@ -315,9 +315,9 @@ def _token(fields: dict[bytes, Any]) -> list[Record | Finding]:
 
 
 def _query(fields: dict[bytes, Any]) -> list[Record | Finding]:
-    query, asked = from_consul(PreparedQuery, fields), fields.get(b"Service") or {}
-    if asked.get(b"Peer"):
-        return [finding(query, f"it asks the peer {text(asked[b'Peer'])}")]
+    query, service_query = from_consul(PreparedQuery, fields), fields.get(b"Service") or {}
+    if service_query.get(b"Peer"):
+        return [finding(query, f"it asks the peer {text(service_query[b'Peer'])}")]
     failover = query.service.failover
     if all(failover.targets):
         return [query]

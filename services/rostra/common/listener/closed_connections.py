@@ -58,12 +58,12 @@ def has_open_connections(port: int, host: str) -> bool:
 def _find(port: int, host: str, states: int) -> set[ClosedConnection]:
     own = ip_address(host.partition("%")[0] or "::")
     here = "" if own.is_unspecified else str(own)
-    with socket.socket(_netlink(), socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as asking:
-        asking.settimeout(_TIMEOUT_S)
+    with socket.socket(_netlink(), socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as netlink:
+        netlink.settimeout(_TIMEOUT_S)
         found: set[ClosedConnection] = set()
         for family in (socket.AF_INET, socket.AF_INET6):
-            asking.send(_request(family, port, states))
-            while _read(asking.recv(_RESPONSE_BYTES), found, here):
+            netlink.send(_request(family, port, states))
+            while _read(netlink.recv(_RESPONSE_BYTES), found, here):
                 pass
     return found
 

@@ -39,34 +39,34 @@ def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is
     @contextmanager
     def step_of(context: Any) -> Iterator[Any]:
         step = begin("gateway", name, trace) if is_public else Step(trace)
-        answering = _Answering(context, parts(step.trace)[0])
+        traced_context = _TracedContext(context, parts(step.trace)[0])
         STEP.set(step)
         try:
-            yield answering
+            yield traced_context
         except (asyncio.CancelledError, GeneratorExit):
-            answering.error = answering.error or "CANCELLED"
+            traced_context.error = traced_context.error or "CANCELLED"
             raise
         finally:
             if step.span is None:
-                step.end(answering.error)
+                step.end(traced_context.error)
             else:
-                about = {"rpc.system.name": "grpc", "rpc.method": name, "rpc.response.status_code": answering.error or "OK"}
-                step.end(answering.error if answering.error in _OF_SERVER else "", **about)
+                about = {"rpc.system.name": "grpc", "rpc.method": name, "rpc.response.status_code": traced_context.error or "OK"}
+                step.end(traced_context.error if traced_context.error in _OF_SERVER else "", **about)
 
     async def unary(request: Any, context: Any) -> Any:
-        with step_of(context) as answering:
-            return await behaviour(request, answering)
+        with step_of(context) as traced_context:
+            return await behaviour(request, traced_context)
 
     async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
-        with step_of(context) as answering:
-            async with aclosing(behaviour(request, answering)) as messages:
+        with step_of(context) as traced_context:
+            async with aclosing(behaviour(request, traced_context)) as messages:
                 async for message in messages:
                     yield message
 
     return with_behaviour(handler, unary, stream)
 
 
-class _Answering:
+class _TracedContext:
     """Wraps the context of a call: adds the request ID to its trailing metadata, and records its error code."""
 
     def __init__(self, context: Any, request_id: str) -> None:

@@ -64,16 +64,16 @@ def forward(services: Iterable[str], channel: aio.Channel, limit_s: float = HOLD
 def readiness(services: Iterable[str], channel: aio.Channel) -> Readiness:
     """Returns a function for each service, which checks whether it is ready in the process behind ``channel``."""
 
-    def asking(service: str) -> Callable[[], Awaitable[bool]]:
-        async def ask() -> bool:
+    def readiness_check(service: str) -> Callable[[], Awaitable[bool]]:
+        async def is_ready() -> bool:
             try:
                 return await is_serving(channel, service, HEALTH_TIMEOUT_S)
             except aio.AioRpcError:
                 return False
 
-        return ask
+        return is_ready
 
-    return {f"rostra.v1.{service}": asking(f"rostra.v1.{service}") for service in services}
+    return {f"rostra.v1.{service}": readiness_check(f"rostra.v1.{service}") for service in services}
 
 
 def _forwarder(
@@ -92,7 +92,7 @@ def _forwarder(
 
         async def stream(request: bytes, context: Any) -> AsyncGenerator[bytes, None]:
             _take_stream_caller(context)
-            async with contextlib.aclosing(_answers(watch(request), None, context)) as responses:
+            async with contextlib.aclosing(_relay_responses(watch(request), None, context)) as responses:
                 async for response in responses:
                     yield response
 
@@ -101,7 +101,7 @@ def _forwarder(
 
     async def both(requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
         _take_stream_caller(context)
-        async with contextlib.aclosing(_answers(exchange(), requests, context)) as responses:
+        async with contextlib.aclosing(_relay_responses(exchange(), requests, context)) as responses:
             async for response in responses:
                 yield response
 
@@ -128,7 +128,7 @@ def _take_stream_caller(context: Any) -> None:
         CLIENT.set(client)
 
 
-async def _answers(call: Any, requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
+async def _relay_responses(call: Any, requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
     pump = asyncio.ensure_future(write_all(requests, call)) if requests is not None else None
     try:
         async for response in call:

@@ -237,7 +237,7 @@ class GrpcListener:
         if (behaviour := handler.unary_unary) is None:
             return handler
 
-        async def answer(request: Any, context: Any) -> Any:
+        async def counted(request: Any, context: Any) -> Any:
             self._calls += 1
             try:
                 return await behaviour(request, context)
@@ -246,7 +246,7 @@ class GrpcListener:
                 if not self._calls:
                     self._idle.set()
 
-        return grpc.unary_unary_rpc_method_handler(answer, handler.request_deserializer, handler.response_serializer)
+        return grpc.unary_unary_rpc_method_handler(counted, handler.request_deserializer, handler.response_serializer)
 
     def _listen(self, server: aio.Server, address: str, *, is_shared: bool) -> None:
         if address.startswith("unix:"):

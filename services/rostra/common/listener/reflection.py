@@ -41,12 +41,12 @@ def reflection_handlers(services: Iterable[str], served: Container[str] | None =
     def describe(file: FileDescriptor) -> bytes:
         return file.serialized_pb if served is None or file.package != "rostra.v1" else _only_served(file, served)
 
-    async def answer(requests: AsyncIterator[ServerReflectionRequest | None], context: Any) -> AsyncIterator[ServerReflectionResponse]:
+    async def serve(requests: AsyncIterator[ServerReflectionRequest | None], context: Any) -> AsyncIterator[ServerReflectionResponse]:
         async for request in requests:
-            yield _answer(request, names, describe)
+            yield _respond(request, names, describe)
 
     codec = _decode, ServerReflectionResponse.SerializeToString
-    methods: dict[str, Any] = {"ServerReflectionInfo": grpc.stream_stream_rpc_method_handler(answer, *codec)}
+    methods: dict[str, Any] = {"ServerReflectionInfo": grpc.stream_stream_rpc_method_handler(serve, *codec)}
     return [grpc.method_handlers_generic_handler(service, methods) for service in SERVICES]
 
 
@@ -55,7 +55,7 @@ def _decode(data: bytes) -> ServerReflectionRequest | None:
     return ServerReflectionRequest.FromString(data) if len(data) <= WINDOW_BYTES else None
 
 
-def _answer(
+def _respond(
     request: ServerReflectionRequest | None, services: Sequence[str], describe: Callable[[FileDescriptor], bytes]
 ) -> ServerReflectionResponse:
     if request is None:

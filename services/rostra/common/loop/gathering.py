@@ -34,7 +34,7 @@ class ReturningClients:
         self._waiting = waiting
         self._expected = 0
 
-    def answered(self, count: int) -> None:
+    def note_completed(self, count: int) -> None:
         """Notes that a message has completed ``count`` requests."""
         self._expected = max(self._expected, self._waiting()) + count
 

@@ -13,7 +13,7 @@ from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, H
 from rostra.common.model.identity import Identity
 from rostra.common.model.proto import check_from_proto, definition_to_proto, service_from_proto, service_to_proto, status_to_proto
 from rostra.common.model.refused_entry import RefusedEntry
-from rostra.common.role_clients.calls import answer_of, messages_of
+from rostra.common.role_clients.calls import messages_of, response_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import all_pages
 from rostra.v1 import agent_pb2
@@ -58,7 +58,7 @@ class AgentClient:
 
     async def get_self(self, timeout_s: float = 0.0) -> AgentDescription:
         """Returns the identity, version, configuration and statistics of the agent."""
-        response = await answer_of(self._stub.GetSelf(agent_pb2.GetSelfRequest(), timeout=timeout_s or self._limit_s))
+        response = await response_of(self._stub.GetSelf(agent_pb2.GetSelfRequest(), timeout=timeout_s or self._limit_s))
         node = response.node
         return AgentDescription(
             identity=Identity(node.name, node.id, node.datacenter, server=response.server),
@@ -69,34 +69,34 @@ class AgentClient:
 
     async def get_host(self) -> str:
         """Returns facts about the machine as a JSON object, in the shape of ``/v1/agent/host``."""
-        return str((await answer_of(self._stub.GetHost(agent_pb2.GetHostRequest(), timeout=self._limit_s))).facts_json)
+        return str((await response_of(self._stub.GetHost(agent_pb2.GetHostRequest(), timeout=self._limit_s))).facts_json)
 
     async def list_services(self, *, service_id: str = "", name: str = "", timeout_s: float = 0.0) -> Sequence[Service]:
         """Returns the services of this node, in order of ID. ``service_id`` and ``name`` select services."""
 
-        def ask(after: str) -> Awaitable[agent_pb2.ListLocalServicesResponse]:
+        def fetch_page(after: str) -> Awaitable[agent_pb2.ListLocalServicesResponse]:
             request = agent_pb2.ListLocalServicesRequest(paged=True, after=after, service_id=service_id, service_name=name)
-            return answer_of(self._stub.ListLocalServices(request, timeout=timeout_s or self._limit_s))
+            return response_of(self._stub.ListLocalServices(request, timeout=timeout_s or self._limit_s))
 
-        pages = all_pages(ask, lambda response: str(response.services[-1].id))
+        pages = all_pages(fetch_page, lambda response: str(response.services[-1].id))
         return [service_from_proto(service) async for response in pages for service in response.services]
 
     async def wait_for_service(self, known: Service, wait_s: float) -> Service:
         """Waits until the service with the ID of ``known`` differs from ``known``, for at most ``wait_s``. Returns its current state.
         Raises ``NotFound`` if there is no such service."""
         request = agent_pb2.WaitForLocalServiceRequest(known=service_to_proto(known), timeout_ms=round(wait_s * 1000))
-        response = await answer_of(self._stub.WaitForLocalService(request, timeout=wait_s + self._limit_s))
+        response = await response_of(self._stub.WaitForLocalService(request, timeout=wait_s + self._limit_s))
         return service_from_proto(response.service)
 
     async def list_checks(self, *, concerning: Sequence[str] = (), timeout_s: float = 0.0) -> Sequence[Check]:
         """Returns the checks of this node, in order of ID. If ``concerning`` has service IDs, returns only the checks of those services and
         of the node itself."""
 
-        def ask(after: str) -> Awaitable[agent_pb2.ListLocalChecksResponse]:
+        def fetch_page(after: str) -> Awaitable[agent_pb2.ListLocalChecksResponse]:
             request = agent_pb2.ListLocalChecksRequest(paged=True, after=after, concerning=concerning)
-            return answer_of(self._stub.ListLocalChecks(request, timeout=timeout_s or self._limit_s))
+            return response_of(self._stub.ListLocalChecks(request, timeout=timeout_s or self._limit_s))
 
-        pages = all_pages(ask, lambda response: str(response.checks[-1].check_id))
+        pages = all_pages(fetch_page, lambda response: str(response.checks[-1].check_id))
         return [check_from_proto(check) async for response in pages for check in response.checks]
 
     async def list_refused(self, service_name: str = "") -> Sequence[RefusedEntry]:
@@ -105,7 +105,7 @@ class AgentClient:
         request = agent_pb2.ListRefusedEntriesRequest(service_name=service_name, paged=True)
         found: list[agent_pb2.RefusedEntry] = []
         while True:
-            response = await answer_of(self._stub.ListRefusedEntries(request, timeout=self._limit_s))
+            response = await response_of(self._stub.ListRefusedEntries(request, timeout=self._limit_s))
             found += response.entries
             if not response.next:
                 break
@@ -122,42 +122,42 @@ class AgentClient:
             replace_existing_checks=replace_existing_checks,
             token=token,
         )
-        await answer_of(self._stub.RegisterService(request, timeout=self._limit_s))
+        await response_of(self._stub.RegisterService(request, timeout=self._limit_s))
 
     async def deregister_service(self, service_id: str) -> None:
         """Removes a service. Raises ``NotFound`` if the node has no such service."""
-        await answer_of(self._stub.DeregisterService(agent_pb2.DeregisterServiceRequest(service_id=service_id), timeout=self._limit_s))
+        await response_of(self._stub.DeregisterService(agent_pb2.DeregisterServiceRequest(service_id=service_id), timeout=self._limit_s))
 
     async def register_check(self, check: LocalCheck, *, token: str = "") -> None:
         """Adds or replaces a check."""
         request = agent_pb2.RegisterCheckRequest(check=_local_check_to_proto(check), token=token)
-        await answer_of(self._stub.RegisterCheck(request, timeout=self._limit_s))
+        await response_of(self._stub.RegisterCheck(request, timeout=self._limit_s))
 
     async def deregister_check(self, check_id: str) -> None:
         """Removes a check. Raises ``NotFound`` if the node has no such check."""
-        await answer_of(self._stub.DeregisterCheck(agent_pb2.DeregisterCheckRequest(check_id=check_id), timeout=self._limit_s))
+        await response_of(self._stub.DeregisterCheck(agent_pb2.DeregisterCheckRequest(check_id=check_id), timeout=self._limit_s))
 
     async def update_ttl(self, check_id: str, status: HealthStatus, output: str) -> None:
         """Updates a TTL check. Raises ``NotFound`` if the node has no such TTL check."""
         request = agent_pb2.UpdateTtlRequest(check_id=check_id, status=status_to_proto(status), output=output)
-        await answer_of(self._stub.UpdateTtl(request, timeout=self._heartbeat_limit_s))
+        await response_of(self._stub.UpdateTtl(request, timeout=self._heartbeat_limit_s))
 
     async def set_maintenance(self, enable: bool, reason: str = "", service_id: str = "") -> None:
         """Sets the maintenance mode of the node, or of one service. Raises ``NotFound`` if the node has no such service."""
         request = agent_pb2.SetMaintenanceRequest(service_id=service_id, enable=enable, reason=reason)
-        await answer_of(self._stub.SetMaintenance(request, timeout=self._limit_s))
+        await response_of(self._stub.SetMaintenance(request, timeout=self._limit_s))
 
     async def set_token(self, slot: str, secret: str) -> None:
         """Replaces one of the agent's own tokens; an empty secret removes it. Raises ``NotFound`` for an unknown slot."""
-        await answer_of(self._stub.SetToken(agent_pb2.SetTokenRequest(type=slot, secret=secret), timeout=ALL_PROCESSES_TIMEOUT_S))
+        await response_of(self._stub.SetToken(agent_pb2.SetTokenRequest(type=slot, secret=secret), timeout=ALL_PROCESSES_TIMEOUT_S))
 
     async def leave(self) -> None:
         """Makes the agent leave the cluster. Returns when the cluster has been informed; the agent then stops."""
-        await answer_of(self._stub.Leave(agent_pb2.AgentServiceLeaveRequest(), timeout=LEAVE_TIMEOUT_S))
+        await response_of(self._stub.Leave(agent_pb2.AgentServiceLeaveRequest(), timeout=LEAVE_TIMEOUT_S))
 
     async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
         """Reloads the configuration. Returns the keys whose new values are in force, and the keys that need a restart."""
-        response = await answer_of(self._stub.Reload(agent_pb2.ReloadRequest(), timeout=ALL_PROCESSES_TIMEOUT_S))
+        response = await response_of(self._stub.Reload(agent_pb2.ReloadRequest(), timeout=ALL_PROCESSES_TIMEOUT_S))
         return tuple(response.applied), tuple(response.needs_restart)
 
     async def stream_logs(self, level: str = "info", *, json: bool = False) -> AsyncIterator[str]:

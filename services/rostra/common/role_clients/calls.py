@@ -56,7 +56,7 @@ class ServerChoice(ABC):
     """If set, short calls made in the same iteration of the event loop are sent together on one stream."""
 
     @abstractmethod
-    async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
+    async def call_with_retries(self, attempt: Attempt[T], repeat: Repeat) -> T:
         """Returns the result of the first attempt that succeeds."""
 
     @abstractmethod
@@ -71,7 +71,7 @@ class OneServer(ServerChoice):
         self.batches = batches
         self._channel = channel
 
-    async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
+    async def call_with_retries(self, attempt: Attempt[T], repeat: Repeat) -> T:
         return await attempt(self._channel, self.hold_s)
 
     async def catch_up(self, index: int) -> None:
@@ -122,9 +122,9 @@ class ServerClient:
             if is_short and (stream := self._batch_stream(channel)) is not None and fits(data := request.SerializeToString()):
                 path, decode = _described(self.stub, method)
                 return _decoded(decode, await stream.call(path, data, limit_s))
-            return await answer_of(self._method(channel, method)(request, timeout=limit_s))
+            return await response_of(self._method(channel, method)(request, timeout=limit_s))
 
-        return await self._servers.ask(attempt, repeat)
+        return await self._servers.call_with_retries(attempt, repeat)
 
     async def _pages(
         self, method: str, request: Any, repeat: Repeat = Repeat.FREELY, *, timeout_s: float = 0.0, wait_s: float = 0.0
@@ -137,14 +137,14 @@ class ServerClient:
         """
         request.paged = True
 
-        def ask(after: str) -> Awaitable[Any]:
+        def call_with_retries(after: str) -> Awaitable[Any]:
             request.after = after
             if after and wait_s:
                 request.options.wait_index = 0
             return self._call(method, request, repeat, timeout_s=timeout_s, wait_s=0.0 if after else wait_s)
 
         first: Any = None
-        async for page in all_pages(ask):
+        async for page in all_pages(call_with_retries):
             if first is None:
                 first = page
             elif hasattr(page, "meta"):
@@ -162,16 +162,16 @@ class ServerClient:
             request.header.CopyFrom(request_header(self._datacenter, hold_s))
             if is_often_short and (stream := self._batch_stream(channel)) is not None and fits(data := request.SerializeToString()):
                 path, decode = _described(self.stub, method)
-                messages = converted(partial(_decoded, decode), stream.answers(path, data))
+                messages = converted(partial(_decoded, decode), stream.stream_responses(path, data))
             elif is_often_short and isinstance(channel, InProcessChannel):
-                messages = _answers_here(channel.answers(_described(self.stub, method).path, request))
+                messages = _in_process_responses(channel.stream_inline(_described(self.stub, method).path, request))
             else:
                 messages = messages_of(self._method(channel, method), request)
             if (first := await anext(messages, None)) is None:
                 raise Unavailable("the server ended the call without an answer")
             return first, messages
 
-        return await self._servers.ask(attempt, Repeat.FREELY)
+        return await self._servers.call_with_retries(attempt, Repeat.FREELY)
 
     def _batch_stream(self, channel: aio.Channel) -> BatchStream | None:
         batches = self._servers.batches
@@ -216,7 +216,7 @@ def request_header(datacenter: str, timeout_s: float, request_id: bytes = b"") -
     return common_pb2.RequestHeader(datacenter=datacenter, request_id=request_id, timeout_ms=milliseconds(timeout_s))
 
 
-async def answer_of(call: Awaitable[T]) -> T:
+async def response_of(call: Awaitable[T]) -> T:
     """Waits for the response of a unary call. Raises the server's error."""
     try:
         return readable(await call)
@@ -240,7 +240,7 @@ async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any, None]:
             call.cancel()
 
 
-async def _answers_here(responses: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+async def _in_process_responses(responses: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
     try:
         async for message in responses:
             yield message

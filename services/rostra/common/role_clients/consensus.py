@@ -222,8 +222,8 @@ class ReadIndexStream(BidiStream[consensus_pb2.ReadIndexRequest, consensus_pb2.R
     async def send(self, number: int, consistency: Consistency, timeout_s: float) -> None:
         """Starts a round. Its index is valid for every read that started before this call."""
         mode = common_pb2.Consistency.ValueType(consistency.value)
-        asked = consensus_pb2.ReadRound(round=number, consistency=mode, timeout_ms=milliseconds(timeout_s))
-        await self.write(consensus_pb2.ReadIndexRequest(round=asked))
+        read_round = consensus_pb2.ReadRound(round=number, consistency=mode, timeout_ms=milliseconds(timeout_s))
+        await self.write(consensus_pb2.ReadIndexRequest(round=read_round))
 
     async def receive(self) -> RoundResult:
         """The next result."""

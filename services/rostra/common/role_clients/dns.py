@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from grpc import aio
 
-from rostra.common.role_clients.calls import answer_of, request_header
+from rostra.common.role_clients.calls import request_header, response_of
 from rostra.v1 import dns_pb2, dns_pb2_grpc
 
 DEFAULT_TIMEOUT_S = 5.0
@@ -48,7 +48,7 @@ class DnsClient:
         """
         names = [dns_pb2.InstanceName(node=node, id=service_id) for node, service_id in instances]
         request = dns_pb2.ExplainRequest(header=request_header(datacenter, timeout_s), service=service, instances=names)
-        return await answer_of(self._stub.Explain(request, timeout=timeout_s))
+        return await response_of(self._stub.Explain(request, timeout=timeout_s))
 
     async def _query(self, request: dns_pb2.QueryRequest, timeout_s: float) -> dns_pb2.QueryResponse:
-        return await answer_of(self._stub.Query(request, timeout=timeout_s))
+        return await response_of(self._stub.Query(request, timeout=timeout_s))

@@ -14,7 +14,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.proto import coordinates_from_proto
-from rostra.common.role_clients.calls import answer_of, messages_of
+from rostra.common.role_clients.calls import messages_of, response_of
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import all_pages
@@ -145,13 +145,13 @@ class GossipClient:
         self._stub = GossipServiceStub(channel)
         self._hello = make_hello(identity or Identity("", "", ""), role)
 
-    async def check_answers(self, timeout_s: float) -> None:
+    async def ping(self, timeout_s: float) -> None:
         """Raises an error unless the gossip role responds in time. The cost does not grow with the number of members."""
-        await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=True), timeout=timeout_s))
+        await response_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=True), timeout=timeout_s))
 
     async def get_status(self, timeout_s: float = HOLD_S, *, without_pools: bool = False) -> GossipStatus:
         """Returns the identity of the node, and the status of its pools."""
-        response = await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=without_pools), timeout=timeout_s))
+        response = await response_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=without_pools), timeout=timeout_s))
         identity = Identity(
             name=response.node.name,
             id=response.node.id,
@@ -175,11 +175,11 @@ class GossipClient:
         members: list[Member] = []
         settled = False
 
-        def ask(after: str) -> Awaitable[gossip_pb2.ListMembersResponse]:
+        def fetch_page(after: str) -> Awaitable[gossip_pb2.ListMembersResponse]:
             request = gossip_pb2.ListMembersRequest(pool=_pool(pool), status=wanted, paged=True, after=after, name=name)
-            return answer_of(self._stub.ListMembers(request, timeout=timeout_s or HOLD_S))
+            return response_of(self._stub.ListMembers(request, timeout=timeout_s or HOLD_S))
 
-        async for response in all_pages(ask, lambda response: str(response.members[-1].name)):
+        async for response in all_pages(fetch_page, lambda response: str(response.members[-1].name)):
             members += map(member_from_proto, response.members)
             settled = response.settled
         return members, settled
@@ -209,7 +209,7 @@ class GossipClient:
     async def join_each(self, addresses: Sequence[str], pool: str = LAN, timeout_s: float = JOIN_TIMEOUT_S) -> JoinOutcome:
         """Joins like ``join``, but also returns the reason for each failure."""
         request = gossip_pb2.JoinRequest(pool=_pool(pool), addresses=addresses)
-        response = await answer_of(self._stub.Join(request, timeout=timeout_s))
+        response = await response_of(self._stub.Join(request, timeout=timeout_s))
         return JoinOutcome(response.joined, {failure.address: failure.reason for failure in response.failures})
 
     async def leave(
@@ -221,32 +221,32 @@ class GossipClient:
         that it is pinned to.
         """
         request = gossip_pb2.LeaveRequest(pool=_pool(pool), stays_out=stays_out, keeps_cluster=keeps_cluster)
-        await answer_of(self._stub.Leave(request, timeout=timeout_s))
+        await response_of(self._stub.Leave(request, timeout=timeout_s))
 
     async def force_leave(self, name: str, prune: bool = False, pool: str = LAN, timeout_s: float = HOLD_S) -> None:
         """Marks a failed member as left."""
         request = gossip_pb2.ForceLeaveRequest(name=name, prune=prune, pool=_pool(pool))
-        await answer_of(self._stub.ForceLeave(request, timeout=timeout_s))
+        await response_of(self._stub.ForceLeave(request, timeout=timeout_s))
 
     async def report_missing(self, sought: Sequence[Member], failed: Sequence[Member], timeout_s: float = HOLD_S) -> None:
         """Makes gossip ping and join the members in ``sought``, and list those in ``failed`` as failed. Each list has at most
         ``MAX_MISSING`` members."""
         request = gossip_pb2.ReportMissingRequest(sought=map(_missing_to_proto, sought), failed=map(_missing_to_proto, failed))
-        await answer_of(self._stub.ReportMissing(request, timeout=timeout_s))
+        await response_of(self._stub.ReportMissing(request, timeout=timeout_s))
 
     async def set_tags(
         self, tags: Mapping[str, str], remove: Iterable[str] = (), pool: str | None = None, timeout_s: float = HOLD_S
     ) -> Mapping[str, str]:
         """Sets and removes tags of this member. Returns its new tags."""
         request = gossip_pb2.SetTagsRequest(pool=_pool(pool), set=tags, remove=remove)
-        return dict((await answer_of(self._stub.SetTags(request, timeout=timeout_s))).tags)
+        return dict((await response_of(self._stub.SetTags(request, timeout=timeout_s))).tags)
 
     async def send_user_event(
         self, name: str, payload: bytes = b"", *, coalesce: bool = False, pool: str = LAN, timeout_s: float = HOLD_S
     ) -> int:
         """Broadcasts a user event. Returns its Lamport time."""
         request = gossip_pb2.SendUserEventRequest(name=name, payload=payload, coalesce=coalesce, pool=_pool(pool))
-        return int((await answer_of(self._stub.SendUserEvent(request, timeout=timeout_s))).ltime)
+        return int((await response_of(self._stub.SendUserEvent(request, timeout=timeout_s))).ltime)
 
     async def watch_user_events(self, pool: str = LAN) -> AsyncGenerator[UserEvent, None]:
         """Yields the user events that arrive from now on."""
@@ -277,7 +277,7 @@ class GossipClient:
     ) -> KeyList:
         """Returns the gossip keys, and how many members have each of them. ``only`` works as in ``change_key``."""
         request = gossip_pb2.ListKeysRequest(pool=_pool(pool), relay_factor=relay_factor, local_only=local_only, only=only)
-        response = await answer_of(self._stub.ListKeys(request, timeout=timeout_s))
+        response = await response_of(self._stub.ListKeys(request, timeout=timeout_s))
         return KeyList(dict(response.keys), dict(response.primary_keys), response.members, dict(response.errors))
 
     async def change_key(
@@ -294,12 +294,12 @@ class GossipClient:
         datagram each, and no other member sees the key. Repeat the call for those that did not respond."""
         number = gossip_pb2.KeyAction.ValueType(action.value)
         request = gossip_pb2.ChangeKeyRequest(action=number, key=key, pool=_pool(pool), relay_factor=relay_factor, only=only)
-        response = await answer_of(self._stub.ChangeKey(request, timeout=timeout_s))
+        response = await response_of(self._stub.ChangeKey(request, timeout=timeout_s))
         return KeyChange(response.members, response.responses, dict(response.errors))
 
     async def set_keys(self, keys: Sequence[bytes], timeout_s: float = HOLD_S) -> None:
         """Stores and uses these keys, primary first, in all pools of the node. From then on, it ignores Serf's key queries."""
-        await answer_of(self._stub.SetKeys(gossip_pb2.SetKeysRequest(keys=keys), timeout=timeout_s))
+        await response_of(self._stub.SetKeys(gossip_pb2.SetKeysRequest(keys=keys), timeout=timeout_s))
 
     async def stats(self, timeout_s: float = 1.0) -> Mapping[str, Mapping[str, str]]:
         """Returns the statistics of the pools, as groups for ``rostra info``."""
@@ -310,11 +310,11 @@ class GossipClient:
         """Returns the network coordinates, by member name. With ``name``, other members may be omitted."""
         found: dict[str, Coordinate] = {}
 
-        def ask(after: str) -> Awaitable[gossip_pb2.ListCoordinatesResponse]:
+        def fetch_page(after: str) -> Awaitable[gossip_pb2.ListCoordinatesResponse]:
             request = gossip_pb2.ListCoordinatesRequest(pool=_pool(pool), paged=True, after=after, name=name)
-            return answer_of(self._stub.ListCoordinates(request, timeout=timeout_s))
+            return response_of(self._stub.ListCoordinates(request, timeout=timeout_s))
 
-        async for response in all_pages(ask, lambda response: str(response.coordinates[-1].name)):
+        async for response in all_pages(fetch_page, lambda response: str(response.coordinates[-1].name)):
             found |= coordinates_from_proto(response.coordinates)
         return found
 

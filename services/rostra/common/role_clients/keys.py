@@ -68,8 +68,8 @@ class KeyValueClient(ServerClient):
         and must come after the keys in ``wanted``.
         """
         if tokens and (in_process := self._in_process) is not None:
-            asked = self._servers.ask(lambda _, hold_s: in_process.find(wanted, tokens, consistency, hold_s), Repeat.FREELY)
-            return await for_each("catalog", "get keys", TRACES.get(), asked)
+            call = self._servers.call_with_retries(lambda _, hold_s: in_process.find(wanted, tokens, consistency, hold_s), Repeat.FREELY)
+            return await for_each("catalog", "get keys", TRACES.get(), call)
         keys = [each for each in wanted if isinstance(each, bytes)]
         request = keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys, tokens=tokens, traces=TRACES.get())
         for each in wanted[len(keys) :]:
@@ -109,7 +109,7 @@ class KeyValueClient(ServerClient):
         """
         if (in_process := self._in_process_lists) is not None:
             wanted = KeyPrefix(prefix, names_only, separator)
-            return await self._servers.ask(
+            return await self._servers.call_with_retries(
                 lambda _, hold_s: in_process.list_keys(wanted, consistency, hold_s, after=after, limit=limit), Repeat.FREELY
             )
         request = keys_pb2.ListKeyValuesRequest(

@@ -23,7 +23,7 @@ REPORT_S: Final = 1.0
 """The interval of the server's heartbeats, which report how fresh its state is, unless a ``Pace`` permits a longer one."""
 IDLE_REPORT_S: Final = 4.0
 """The shortest heartbeat interval after a ``Pace``. A server announces a longer one if it has many idle agents."""
-ASKED_CONTACT_S: Final = 0.2
+BARRIER_CONTACT_S: Final = 0.2
 """The heartbeat interval while a barrier is pending on the stream, even if the server has no leader yet."""
 
 

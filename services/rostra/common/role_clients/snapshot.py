@@ -69,7 +69,7 @@ class SnapshotClient(ServerClient):
         first = snapshot_pb2.RestoreSnapshotRequest(
             wants_progress=True, revives_tokens=revives_tokens, revived=snapshot_pb2.RevivedRecords(**asdict(revived)) if revived else None
         )
-        call = await self._servers.ask(partial(self._begin_restore, first), Repeat.NEVER)
+        call = await self._servers.call_with_retries(partial(self._begin_restore, first), Repeat.NEVER)
         try:
             if await _send_all(call, chunks):
                 await call.done_writing()

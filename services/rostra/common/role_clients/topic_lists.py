@@ -74,9 +74,9 @@ class TopicListClient(ServerClient):
         """Applies the filter of ``options``. With ``only_if_large``, a catalog in another process returns None for a small topic. Raises
         ``Unsupported`` for a server of version 0.4."""
         if (in_process := self._in_process) is not None:
-            ask = partial(in_process.list, replace(selection, filter=options.filter), options.consistency)
-            return await self._servers.ask(
-                lambda _, hold_s: ask(hold_s, wait_index=options.wait_index, wait_s=options.wait_s), Repeat.FREELY
+            list_topic = partial(in_process.list, replace(selection, filter=options.filter), options.consistency)
+            return await self._servers.call_with_retries(
+                lambda _, hold_s: list_topic(hold_s, wait_index=options.wait_index, wait_s=options.wait_s), Repeat.FREELY
             )
         conditions = selection.conditions
         request = ListTopicRequest(

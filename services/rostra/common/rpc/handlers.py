@@ -192,7 +192,7 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
     latency = functools.cache(lambda: _LATENCY.labels(service, method))
 
     @functools.wraps(behaviour)
-    async def answer(request: Any, context: Any) -> Any:
+    async def handle(request: Any, context: Any) -> Any:
         started = time.perf_counter()
         take_token(context)
         outer, failure = STEP.get(), ""
@@ -217,13 +217,13 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
                 STEP.set(outer)
             latency().observe(time.perf_counter() - started)
 
-    return answer
+    return handle
 
 
 def _stream(service: str, method: str, behaviour: Any) -> Any:
     open_streams, role, name = _OPEN_STREAMS.labels(service, method), _role_of(behaviour), f"{service}/{method}"
 
-    async def answer(request: Any, context: Any) -> AsyncIterator[Any]:
+    async def handle(request: Any, context: Any) -> AsyncIterator[Any]:
         open_streams.inc()
         take_token(context)
         trace, failure = STEP.get().trace, ""
@@ -248,7 +248,7 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
                 step.end(failure)
             open_streams.dec()
 
-    return answer
+    return handle
 
 
 def _role_of(behaviour: Any) -> str:

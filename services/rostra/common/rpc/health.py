@@ -53,10 +53,10 @@ async def is_serving(channel: aio.Channel, service: str = "", timeout_s: float |
 def only_while(condition: Callable[[], bool], readiness: Readiness) -> Readiness:
     """Returns a readiness in which neither the process nor any service serves while ``condition`` is false."""
 
-    def gated(ask: Callable[[], bool | Awaitable[bool]]) -> Callable[[], bool | Awaitable[bool]]:
-        return lambda: condition() and ask()
+    def gated(is_ready: Callable[[], bool | Awaitable[bool]]) -> Callable[[], bool | Awaitable[bool]]:
+        return lambda: condition() and is_ready()
 
-    return {"": condition, **{service: gated(ask) for service, ask in readiness.items()}}
+    return {"": condition, **{service: gated(is_ready) for service, is_ready in readiness.items()}}
 
 
 def health_handlers(readiness: Readiness) -> Handlers:

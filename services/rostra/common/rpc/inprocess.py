@@ -122,7 +122,7 @@ class InProcessChannel(Channel):
 
         return call
 
-    async def answers(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
+    async def stream_inline(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
         """Yields the responses of a streaming method, which runs in the caller's task and only while the caller waits for the next
         response.
 
@@ -132,7 +132,7 @@ class InProcessChannel(Channel):
         try:
             async with contextlib.aclosing(behaviour(self._received(self._sent(request)), _NO_DEADLINE)) as messages:
                 async for message in messages:
-                    yield self._received(self._answered(method, message))
+                    yield self._received(self._prepare_response(method, message))
         except _Aborted as aborted:
             raise aborted.error from None
 
@@ -164,7 +164,7 @@ class InProcessChannel(Channel):
     def _sent(self, message: Any) -> Any:
         return self._within(message, MAX_MESSAGE_BYTES)
 
-    def _answered(self, method: str, message: Any) -> Any:
+    def _prepare_response(self, method: str, message: Any) -> Any:
         if type(message) in (bytes, Encoded):
             message = _response_class(method).FromString(bytes(message))
         return self._within(message, MAX_RESPONSE_BYTES)
@@ -192,7 +192,7 @@ class EncodedChannel(InProcessChannel):
     def _sent(self, message: Any) -> Any:
         return message
 
-    def _answered(self, method: str, message: Any) -> Any:
+    def _prepare_response(self, method: str, message: Any) -> Any:
         return self._find(method).response_serializer(message)
 
 
@@ -232,7 +232,7 @@ class _UnaryCallable:
             raise _rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
         except _Aborted as aborted:
             raise aborted.error from None
-        return channel._received(channel._answered(self._method, response))
+        return channel._received(channel._prepare_response(self._method, response))
 
     def at_once(self, request: Any) -> Any:
         """Calls a method synchronously, without a task, a timer or an iteration of the event loop.
@@ -243,14 +243,14 @@ class _UnaryCallable:
         if self._behaviour is None:
             # Strip only the wrappers around the bound method, and keep any decorator of the servicer's own method.
             self._behaviour = inspect.unwrap(self._channel._find(self._method).unary_unary, stop=inspect.ismethod)
-        answering = self._behaviour(request, _NO_DEADLINE)
+        coroutine = self._behaviour(request, _NO_DEADLINE)
         try:
-            answering.send(None)
-        except StopIteration as answered:
-            return answered.value
+            coroutine.send(None)
+        except StopIteration as finished:
+            return finished.value
         except (RostraError, RuntimeError):  # asyncio refuses a timeout outside of a task: the method was about to wait
             return None
-        answering.close()
+        coroutine.close()
         return None
 
 
@@ -369,7 +369,7 @@ async def _serve(
         async with asyncio.timeout(timeout):
             async with contextlib.aclosing(behaviour(incoming, _Context(_deadline(timeout), metadata))) as messages:
                 async for message in messages:
-                    await responses.send(channel._answered(method, message))
+                    await responses.send(channel._prepare_response(method, message))
     except TimeoutError:
         outcome.error = _rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
     except _Aborted as aborted:

@@ -30,7 +30,7 @@ OTHER_FIELDS_BYTES: Final = 1024
 CHUNK: Final = 16
 """How many entries are fetched from a table in one batch."""
 
-ASK_FOR_PAGES: Final = 'set "paged", and request each further page with "after"'
+USE_PAGES_ADVICE: Final = 'set "paged", and request each further page with "after"'
 
 PageKey: TypeAlias = str | tuple[str, ...]
 K = TypeVar("K")
@@ -42,7 +42,7 @@ class Page:
     """Fills the repeated fields of one response. Without ``paged``, it takes all entries, or raises ``Unsupported`` with ``advice`` if they
     need more than ``max_bytes``."""
 
-    def __init__(self, *, paged: bool, max_bytes: int = CLIENT_BYTES, advice: str = ASK_FOR_PAGES) -> None:
+    def __init__(self, *, paged: bool, max_bytes: int = CLIENT_BYTES, advice: str = USE_PAGES_ADVICE) -> None:
         self._paged = paged
         self.page_bytes = PAGE_BYTES
         self._max_bytes = RAISED_BYTES if paged else max_bytes
@@ -127,7 +127,7 @@ class NamedPage(Page):
     """
 
     def __init__(
-        self, request: PagedRequest, name: str, *, parts: int = 1, max_bytes: int = CLIENT_BYTES, advice: str = ASK_FOR_PAGES
+        self, request: PagedRequest, name: str, *, parts: int = 1, max_bytes: int = CLIENT_BYTES, advice: str = USE_PAGES_ADVICE
     ) -> None:
         super().__init__(paged=request.paged, max_bytes=max_bytes, advice=advice)
         if request.after and not request.paged:
@@ -171,12 +171,12 @@ def entries_behind(behind: Callable[[K], Sequence[tuple[K, R]]], after: K) -> It
         after = chunk[-1][0]
 
 
-async def all_pages(ask: Callable[[str], Awaitable[Any]], last: Callable[[Any], str] | None = None) -> AsyncIterator[Any]:
-    """Yields the responses of ``ask``, which takes the cursor, until the last page. ``last`` is for lists in which version 0.4 sets only
-    ``more``: it returns the name of the last entry of a response."""
+async def all_pages(fetch_page: Callable[[str], Awaitable[Any]], last: Callable[[Any], str] | None = None) -> AsyncIterator[Any]:
+    """Yields the responses of ``fetch_page``, which takes the cursor, until the last page. ``last`` is for lists in which version 0.4 sets
+    only ``more``: it returns the name of the last entry of a response."""
     after = ""
     while True:
-        response = await ask(after)
+        response = await fetch_page(after)
         yield response
         after = last(response) if last is not None and response.more else response.next
         if not after:

@@ -28,7 +28,7 @@ QUIET_S: Final = 60.0
 """The minimum time between two log lines about problems of the SDK."""
 
 
-def asked_by(environ: Mapping[str, str]) -> str:
+def enabling_variable(environ: Mapping[str, str]) -> str:
     """Returns the name of the variable that enables spans, or an empty string if there is none or another one disables them."""
     exporter = environ.get("OTEL_TRACES_EXPORTER", "").strip().lower()
     if exporter == "none" or environ.get("OTEL_SDK_DISABLED", "").strip().lower() == "true":
@@ -39,7 +39,7 @@ def asked_by(environ: Mapping[str, str]) -> str:
 @contextmanager
 def exporting(service_name: str, node: str) -> Iterator[None]:
     """Exports spans within the block. ``service_name`` is used unless the environment sets one."""
-    if not (variable := asked_by(os.environ)):
+    if not (variable := enabling_variable(os.environ)):
         yield
         return
     of_sdk, problems = logging.getLogger("opentelemetry"), _Problems(asyncio.get_running_loop())

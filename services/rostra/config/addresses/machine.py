@@ -146,7 +146,7 @@ def _ipv4_addresses(sock: socket.socket, *, reads_masks: bool) -> list[Interface
         name = label.rstrip(b"\0").decode().partition(":")[0]
         prefix = None
         if reads_masks:
-            mask = _IFREQ.unpack(_ask(sock, SIOCGIFNETMASK, record))[1]
+            mask = _IFREQ.unpack(_ioctl(sock, SIOCGIFNETMASK, record))[1]
             prefix = int.from_bytes(mask).bit_count()
         found.append(InterfaceAddress(name, socket.inet_ntoa(packed), prefix, flags_of(name)))
     return found
@@ -174,11 +174,11 @@ def _ipv6_addresses(sock: socket.socket) -> list[InterfaceAddress]:
 
 
 def _flags(sock: socket.socket, name: str) -> int:
-    flags: int = struct.unpack("H", _ask(sock, SIOCGIFFLAGS, _IFREQ.pack(name.encode(), bytes(4)))[16:18])[0]
+    flags: int = struct.unpack("H", _ioctl(sock, SIOCGIFFLAGS, _IFREQ.pack(name.encode(), bytes(4)))[16:18])[0]
     return flags
 
 
-def _ask(sock: socket.socket, request: int, record: bytes) -> bytes:
+def _ioctl(sock: socket.socket, request: int, record: bytes) -> bytes:
     """Requests data of one interface. Returns zeros if the interface no longer exists."""
     try:
         return fcntl.ioctl(sock.fileno(), request, record)

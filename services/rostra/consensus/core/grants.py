@@ -72,7 +72,7 @@ class GivenGrants:
         """Returns the time at which the last grant expires."""
         return max((given.ends_at for given in self._given.values()), default=-math.inf)
 
-    def answered(self, peer: PeerId, requested: float, round_: int, now: float) -> bool:
+    def on_response(self, peer: PeerId, requested: float, round_: int, now: float) -> bool:
         """Processes a follower's response to an append of this round. Returns True if it confirms that the grant was revoked before its
         expiry."""
         given = self._given.get(peer)

@@ -113,7 +113,7 @@ class Progress:
             self._inflight.append((last_index, size))
             self._inflight_bytes += size
 
-    def answered(self, round_: int, now: float, sent_at: float | None, promise_s: float) -> None:
+    def on_response(self, round_: int, now: float, sent_at: float | None, promise_s: float) -> None:
         """Records that the peer responded to an append of this round, so it is alive and follows this leader."""
         self.contact_at = now
         self.acked_round = max(self.acked_round, round_)
@@ -138,7 +138,7 @@ class Progress:
         """Whether a rejection of that round is relevant. It is not if the append was sent before the last change of state."""
         return round_ > self._since_round and self.state is not PeerState.SNAPSHOT
 
-    def heartbeat_answered(self, round_: int) -> None:
+    def on_heartbeat_response(self, round_: int) -> None:
         """Handles a heartbeat response that left the match index unchanged. Appends sent before that round may be lost. A probe is
         repeated. For a pipeline, an empty append checks whether the entries arrived, since a slow disk delays acknowledgements too."""
         self.heartbeat_took_s = self._took_s

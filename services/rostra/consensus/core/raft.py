@@ -70,11 +70,11 @@ class Role(enum.Enum):
 
 
 class _Transfer(Struct):
-    """A leadership transfer in progress. ``asked`` is whether the target was sent ``TimeoutNow``."""
+    """A leadership transfer in progress. ``expected_role`` is whether the target was sent ``TimeoutNow``."""
 
     target: PeerId
     until: float
-    asked: bool = False
+    timeout_now_sent: bool = False
 
 
 class Core:
@@ -144,10 +144,10 @@ class Core:
         leader."""
         self._term_start_index = 0
         self._round = 0
-        self._asked: Collection[PeerId] = ()
+        self._read_peers: Collection[PeerId] = ()
         """The peers that got the last read round."""
-        self._asked_round = 0
-        self._ask_all_at = math.inf
+        self._read_round = 0
+        self._read_fallback_at = math.inf
         """When an unconfirmed read round is sent to all peers."""
         self._send_times = SendTimes(timing.heartbeat_timeout_s * 2)
         self._heartbeat_at = math.inf
@@ -215,7 +215,7 @@ class Core:
         if not self._progress:
             return math.inf
         transfer_at = math.inf if self._transfer is None else self._transfer.until
-        return min(self._heartbeat_at, self._ask_all_at, self._cut_off_at, self._kept_until, transfer_at)
+        return min(self._heartbeat_at, self._read_fallback_at, self._cut_off_at, self._kept_until, transfer_at)
 
     @property
     def _forget_leader_at(self) -> float:
@@ -250,7 +250,7 @@ class Core:
             return -math.inf
         return quorum_value([self._lease_of(voter) for voter in self.configuration.voters])
 
-    def answers_by_grant(self, now: float) -> bool:
+    def has_read_grant(self, now: float) -> bool:
         """Whether this server is a follower that serves default reads without contacting the leader (``grants``)."""
         return self._held_grant.holds(now)
 
@@ -286,7 +286,7 @@ class Core:
         # Check-quorum (section 6.2): a leader without contact to a quorum steps down, so that its clients look for another leader.
         if now >= self._cut_off_at and now >= self._renew_cut_off():
             self._become_follower(self.term, None, now, events.CUT_OFF)
-        elif now >= min(self._heartbeat_at, self._ask_all_at):
+        elif now >= min(self._heartbeat_at, self._read_fallback_at):
             self._heartbeat_due = True
             if self._grants:
                 self._advance_commit(now)  # an entry may have waited for a grant that has expired
@@ -421,7 +421,7 @@ class Core:
             raise Conflict("no entry of this term is committed yet")
         if self.history.latest_index > self.commit_index:
             raise Conflict("another membership change is not committed yet")
-        if self._transfer is not None and self._transfer.asked:  # the target would lack the entry, and lose its election
+        if self._transfer is not None and self._transfer.timeout_now_sent:  # the target would lack the entry, and lose its election
             raise Conflict("leadership is being transferred")
 
     def _append_configuration(self, configuration: Configuration, now: float) -> int:
@@ -825,10 +825,10 @@ class Core:
         return (request.last_term, request.last_index) >= (self.log.last_term, self.log.last_index)
 
     def _handle_vote_response(self, response: messages.VoteResponse, now: float) -> None:
-        asked = Role.PRE_CANDIDATE if response.pre_vote else Role.CANDIDATE
+        expected_role = Role.PRE_CANDIDATE if response.pre_vote else Role.CANDIDATE
         term = self.term + response.pre_vote
         voters = self.configuration.voters
-        if self.role is not asked or (response.granted and response.term != term) or response.sender not in voters:
+        if self.role is not expected_role or (response.granted and response.term != term) or response.sender not in voters:
             return
         if response.sender in self._votes:
             return
@@ -867,7 +867,7 @@ class Core:
 
     def _stop_leading(self, term: int, now: float, reason: str) -> None:
         for context in self._reads.fail():
-            self._answer_read(context, 0)
+            self._respond_to_read(context, 0)
         self._reads = ReadQueue()
         self._progress = {}
         self._transfer = None
@@ -1086,21 +1086,21 @@ class Core:
             self._renew_grants(round_, now)
         sent = len(self._outbox)
         shared: dict[int, list[Entry]] = {}
-        asked: Collection[PeerId] = ()
+        heartbeat_peers: Collection[PeerId] = ()
         if self._heartbeat_due:
-            asked = self._progress.keys()
+            heartbeat_peers = self._progress.keys()
         elif self._reads.wants_round:
-            asked = self._quickest_quorum()
+            heartbeat_peers = self._quickest_quorum()
         last_index, self._kept_until = self.log.last_index, math.inf
         needed = self.needed_to_commit() if self.commit_index < last_index else ()
         for peer, progress in self._progress.items():
             if progress.verify:
                 self._verify(peer, progress, round_)
-            due_at = now if peer in asked else self._due_at(progress, now)
+            due_at = now if peer in heartbeat_peers else self._due_at(progress, now)
             if due_at <= now or peer in needed:
                 while progress.can_send() and self._send_append(peer, progress, round_, shared):
                     pass
-            if peer in asked:
+            if peer in heartbeat_peers:
                 self._send_heartbeat(peer, progress, round_)
             elif due_at <= now and progress.sent_commit < min(progress.match_index, self.commit_index):
                 self._send_heartbeat(peer, progress, NO_RESPONSE)
@@ -1115,14 +1115,14 @@ class Core:
             self._demote_silent_read_peers()
             self._heartbeat_due = False
             self._heartbeat_at = now + min(self.timing.heartbeat_interval_s, self._grants.renewal_s)
-            self._ask_all_at = math.inf
-        elif asked:
-            self._asked, self._asked_round = asked, round_
-            self._ask_all_at = now + READ_PATIENCE_S
-        if asked:
+            self._read_fallback_at = math.inf
+        elif heartbeat_peers:
+            self._read_peers, self._read_round = heartbeat_peers, round_
+            self._read_fallback_at = now + READ_PATIENCE_S
+        if heartbeat_peers:
             self._reads.round_sent(round_)
         if self._transfer is not None:
-            self._ask_target_to_stand(now)
+            self._send_timeout_now(now)
         self._dismiss_removed(now)
 
     def _due_at(self, progress: Progress, now: float) -> float:
@@ -1148,7 +1148,7 @@ class Core:
         voters = self.configuration.voters
 
         def takes(voter: PeerId) -> tuple[float, PeerId]:
-            return self._progress[voter].response_s * (0.5 if voter in self._asked else 1.0), voter
+            return self._progress[voter].response_s * (0.5 if voter in self._read_peers else 1.0), voter
 
         others = sorted((voters & self._progress.keys()) - {self.id}, key=takes)
         return others[: majority(len(voters)) - (self.id in voters)]
@@ -1169,9 +1169,9 @@ class Core:
     def _demote_silent_read_peers(self) -> None:
         """Makes each peer that did not respond to the last read round the last choice for the next one. Called when all peers get a
         heartbeat."""
-        for peer in self._asked:
+        for peer in self._read_peers:
             progress = self._progress.get(peer)
-            if progress is not None and progress.acked_round < self._asked_round:
+            if progress is not None and progress.acked_round < self._read_round:
                 progress.response_s = math.inf
 
     def _send_append(self, peer: PeerId, progress: Progress, round_: int, shared: dict[int, list[Entry]]) -> bool:
@@ -1263,7 +1263,7 @@ class Core:
         self._levels[response.sender] = response.command_level
         progress.cannot_write = response.cannot_write
         self.wall.heard(response.sender, response.clock_ms, now)
-        progress.answered(response.round, now, self._send_times.sent_at(response.round), response.promise_s)
+        progress.on_response(response.round, now, self._send_times.sent_at(response.round), response.promise_s)
         if not response.success:
             if progress.conflicts(response.round):
                 self._step_back(response, progress)
@@ -1273,9 +1273,9 @@ class Core:
         else:
             if progress.state is PeerState.PROBE and response.match_index + 1 >= progress.next_index and response.round:
                 self._follow_match(response.sender, progress)
-            progress.heartbeat_answered(response.round)
+            progress.on_heartbeat_response(response.round)
         requested = response.grant_requested if response.sender in self.configuration.voters else 0.0
-        if self._grants.answered(response.sender, requested, response.round, now):
+        if self._grants.on_response(response.sender, requested, response.round, now):
             self._advance_commit(now)
         self._heartbeat_at = min(self._heartbeat_at, now + self._grants.renewal_s)
         self._confirm_reads()
@@ -1369,13 +1369,13 @@ class Core:
         if self.role is Role.LEADER:
             self._read(context, ReadMode.QUORUM if query.quorum else ReadMode.LEASE, now)
         else:
-            self._answer_read(context, 0)
+            self._respond_to_read(context, 0)
 
     def _read(self, context: ReadContext, mode: ReadMode, now: float) -> None:
         if self.commit_index < self._term_start_index:
             self._reads.add_early(context)
         elif mode is ReadMode.LEASE and self.lease_holds(now):
-            self._answer_read(context, self.commit_index)
+            self._respond_to_read(context, self.commit_index)
         else:
             self._reads.add(context, self.commit_index)
             self._confirm_reads()
@@ -1388,11 +1388,11 @@ class Core:
         if self._reads.awaits_round:
             rounds = [self._round if voter == self.id else self._progress[voter].acked_round for voter in self.configuration.voters]
             for context, index in self._reads.confirmed(quorum_value(rounds)):
-                self._answer_read(context, index)
+                self._respond_to_read(context, index)
         if not self._reads.awaits_round:
-            self._ask_all_at = math.inf
+            self._read_fallback_at = math.inf
 
-    def _answer_read(self, context: ReadContext, index: int) -> None:
+    def _respond_to_read(self, context: ReadContext, index: int) -> None:
         reader, number = context
         if reader is None:
             self._read_results.append(ReadResult(number, index))
@@ -1438,17 +1438,17 @@ class Core:
             if self.commit_index >= progress.leaving_at and (is_informed or silent):
                 del self._progress[peer]
 
-    def _ask_target_to_stand(self, now: float) -> None:
+    def _send_timeout_now(self, now: float) -> None:
         assert self._transfer is not None
         target = self._transfer.target
         progress = self._progress.get(target)
         if progress is None or target not in self.configuration.voters:
             self._transfer = None
             self._emit(events.TransferEnded(target, self.term, "the target is no longer a voter"))
-        elif progress.match_index == self.log.last_index and not self._transfer.asked and now >= self._grants.in_force_until():
+        elif progress.match_index == self.log.last_index and not self._transfer.timeout_now_sent and now >= self._grants.in_force_until():
             # From now on the target may start an election whenever this message arrives, and the others may vote for it in spite of their
             # promises. So there is no lease for the rest of this term, even if the transfer is given up.
-            self._transfer.asked = self._lease_given_up = True
+            self._transfer.timeout_now_sent = self._lease_given_up = True
             self._outbox.append(messages.TimeoutNow(*self._header(target)))
 
     def _emit(self, event: events.Event) -> None:

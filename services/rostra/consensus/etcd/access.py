@@ -37,7 +37,7 @@ class Access(Protocol):
     """The calls to etcd. A request that changes something may be applied more than once. The methods raise the errors that ``Members``
     lists."""
 
-    answered_at: float
+    responded_at: float
     """When etcd last responded, by the clock of the event loop."""
     refusal: str
     """The reason why etcd rejected this server's user, or an empty string. It stays set until a caller clears it."""

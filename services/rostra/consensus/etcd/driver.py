@@ -79,7 +79,7 @@ class EtcdConsensus:
         self._writer = Writer(self._follower, access, limits, self._clocks)
         self._reads = Reads(self._follower)
         self.state_machines = StateMachines(state, Snapshots(state, access, trailing=trailing, compact=compact), limits)
-        self.contacts = Contacts(state, pool, peers.ask_status_of)
+        self.contacts = Contacts(state, pool, peers.get_status_of)
         self._entrance = Entrance(own, pool, self.contacts)
         self._office = Office(own, self._follower, self._writer, access, self._entrance, self._is_fit_to_lead, rng)
         self._admitted = asyncio.Event()
@@ -169,7 +169,7 @@ class EtcdConsensus:
     def troubles(self) -> dict[str, str]:
         """Returns this server's persistent problems (troubles), which ``rostra status`` shows, as a map from kind to details."""
         state, entrance, found = self.view, self._entrance, {}
-        silent_s = asyncio.get_running_loop().time() - max(self._access.answered_at, self._started_at)
+        silent_s = asyncio.get_running_loop().time() - max(self._access.responded_at, self._started_at)
         if self._access.refusal:
             found["etcd_refuses"] = f"{self._access.refusal}."
         elif silent_s > HOLD_S:
@@ -338,7 +338,7 @@ class EtcdConsensus:
         """Seconds since etcd last responded to this server. Always 0 on the leader."""
         if self._leadership.value.is_leader:
             return 0.0
-        return asyncio.get_running_loop().time() - self._access.answered_at
+        return asyncio.get_running_loop().time() - self._access.responded_at
 
     @property
     def needed_index(self) -> int:
@@ -348,7 +348,7 @@ class EtcdConsensus:
         ``UNKNOWN_END``. If etcd has not responded at all since the end was last known, that end is still correct for the time of the last
         contact.
         """
-        is_known = self._knows_end or self._access.answered_at <= self._knew_end_at + DUTIES_S
+        is_known = self._knows_end or self._access.responded_at <= self._knew_end_at + DUTIES_S
         return self.view.log.last_index if is_known else UNKNOWN_END
 
     @property

@@ -46,7 +46,7 @@ class _KnownGauge(Gauge):
 
 
 RESPONSE_AGE: Final = Gauge("rostra_etcd_answer_age_seconds", "Seconds since any etcd member responded to this server")
-ANSWERING: Final = Gauge("rostra_etcd_answering_members_count", "etcd members that respond to this server")
+RESPONDING_MEMBERS: Final = Gauge("rostra_etcd_answering_members_count", "etcd members that respond to this server")
 SIZE: Final = _KnownGauge("rostra_etcd_database_bytes", "Size of the largest database among the members of etcd; absent if unknown")
 QUOTA: Final = _KnownGauge(
     "rostra_etcd_database_quota_bytes",
@@ -73,18 +73,18 @@ class Health:
     async def run(self) -> None:
         """Runs until cancelled. Raises ``Unsupported`` if a member's version is too old when this server starts; later it only warns."""
         clock = asyncio.get_running_loop().time
-        RESPONSE_AGE.set_function(lambda: clock() - self._members.answered_at)
+        RESPONSE_AGE.set_function(lambda: clock() - self._members.responded_at)
         SIZE.set_function(lambda: math.nan if self._fullest is None else self._fullest.db_size)
         QUOTA.set_function(lambda: math.nan if self._fullest is None else _quota(self._fullest))
         is_first = True
         while True:
-            await self._ask()
+            await self._poll_members()
             await self._try_space()
             self._check_versions(is_first=is_first)
             if self._fullest is not None:
                 is_first = False
                 self._check_size(self._fullest)
-            ANSWERING.set(self._answering)
+            RESPONDING_MEMBERS.set(self._responding_count)
             await asyncio.sleep(self._interval_s)
 
     @property
@@ -92,7 +92,7 @@ class Health:
         return max(self._found.values(), key=_share, default=None)
 
     @property
-    def _answering(self) -> int:
+    def _responding_count(self) -> int:
         return len(self._found) + len(self._refusing)
 
     @property
@@ -111,11 +111,11 @@ class Health:
         found = {}
         if self._is_full:
             found["etcd_full"] = "" if self._fullest is None else f"It has {self._fullest.db_size / MIB:.1f} MiB."
-        if self._down and self._answering:
+        if self._down and self._responding_count:
             found["etcd_member_down"] = f"No answer from {', '.join(sorted(self._down))}."
         return found
 
-    async def _ask(self) -> None:
+    async def _poll_members(self) -> None:
         """Requests the status of every member."""
         endpoints = self._members.endpoints
         responses = await asyncio.gather(*map(self._members.status, endpoints), return_exceptions=True)
@@ -159,9 +159,9 @@ class Health:
 
     def stats(self) -> Mapping[str, str]:
         """Returns the etcd section of ``rostra info``."""
-        fullest, age_s = self._fullest, asyncio.get_running_loop().time() - self._members.answered_at
+        fullest, age_s = self._fullest, asyncio.get_running_loop().time() - self._members.responded_at
         return {
-            "answering": f"{self._answering} of {len(self._members.endpoints)} members",
+            "answering": f"{self._responding_count} of {len(self._members.endpoints)} members",
             "database": UNKNOWN if fullest is None else _size(fullest),
             "last_answer": "never" if age_s == math.inf else f"{age_s:.1f} s ago",
             "space": self._space(),

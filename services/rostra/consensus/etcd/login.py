@@ -64,7 +64,7 @@ class Login:
     async def _log_in(self, member: Member) -> Failure | None:
         request = wire_pb2.AuthenticateRequest(name=self._user, password=self.password)
         try:
-            self.token = (await member.ask(AUTHENTICATE, request, self._limit_s, "")).token
+            self.token = (await member.send(AUTHENTICATE, request, self._limit_s, "")).token
         except Failure as failure:
             self._limit_s = min(2 * self._limit_s, LONGEST_LOGIN_S)
             return failure

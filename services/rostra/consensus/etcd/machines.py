@@ -24,7 +24,7 @@ from rostra.errors import Unavailable
 
 log = logging.getLogger("rostra.consensus")
 
-ASK_AGAIN_S: Final = 5.0
+SNAPSHOT_RETRY_S: Final = 5.0
 """Delay before a snapshot is requested again, unless a new one has been stored by then."""
 
 
@@ -38,7 +38,7 @@ class StateMachines(Attachments):
         self._limits = limits
         self._next_check_at = -math.inf
         self._covered: Snapshot | None = None
-        self._ask_again_at = -math.inf
+        self._retry_at = -math.inf
         self._is_saving = False
 
     @property
@@ -62,8 +62,8 @@ class StateMachines(Attachments):
         if not leads or primary is None or self._is_saving:
             return
         if newest != self._covered:
-            self._covered, self._ask_again_at = newest, -math.inf
-        if now < self._ask_again_at:
+            self._covered, self._retry_at = newest, -math.inf
+        if now < self._retry_at:
             return
         index, size = (held.base_index, 0) if newest is None else (newest.index, newest.size)
         unsaved = held.bytes_between(index, primary.applied_index)
@@ -73,7 +73,7 @@ class StateMachines(Attachments):
             is_due |= primary.advised_snapshot_index > index
             is_due |= primary.applied_index - index >= self._limits.snapshot_threshold and unsaved >= size
         if is_due:
-            self._ask_again_at = now + ASK_AGAIN_S
+            self._retry_at = now + SNAPSHOT_RETRY_S
             primary.want_snapshot(primary.applied_index)
 
     def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
@@ -95,7 +95,7 @@ class StateMachines(Attachments):
                 pass
             raise
         finally:
-            self._is_saving, self._ask_again_at = False, asyncio.get_running_loop().time() + ASK_AGAIN_S
+            self._is_saving, self._retry_at = False, asyncio.get_running_loop().time() + SNAPSHOT_RETRY_S
         RAFT.observe("raft.snapshot.persist", time.perf_counter() - began)
         log.info("snapshot saved", extra={"index": index, "term": snapshot.term, "size_bytes": snapshot.size})
         return self._state.describe(snapshot)

@@ -57,7 +57,7 @@ class Member:
             task.cancel()
         await asyncio.gather(*(channel.close() for channel in (self._channel, *self._former)))
 
-    async def ask(self, method: Method[Request, Response], request: Request, timeout_s: float, token: str) -> Response:
+    async def send(self, method: Method[Request, Response], request: Request, timeout_s: float, token: str) -> Response:
         """Sends the request and returns the response. Raises ``Failure`` on an error or a timeout."""
         call = self._call(method)(request, metadata=_metadata(token), timeout=timeout_s)
         try:
@@ -71,7 +71,7 @@ class Member:
         return response
 
     async def keep_alive(self, lease: int, timeout_s: float, token: str) -> wire_pb2.LeaseKeepAliveResponse:
-        """Renews a lease, with the same errors as ``ask``. etcd offers only a stream for this, and one request on it is enough."""
+        """Renews a lease, with the same errors as ``send``. etcd offers only a stream for this, and one request on it is enough."""
         call = self._call(LEASE_KEEP_ALIVE)(metadata=_metadata(token), timeout=timeout_s)
         try:
             await call.write(wire_pb2.LeaseKeepAliveRequest(id=lease))

@@ -60,7 +60,7 @@ class Members:
         self._current = 0
         self._login = login or Login()
         self._rng = rng or random.Random()
-        self.answered_at = -math.inf
+        self.responded_at = -math.inf
         """When etcd last responded, by the clock of the event loop."""
         self.refusal = ""
         """As ``Access.refusal``."""
@@ -92,29 +92,29 @@ class Members:
 
     async def range(self, request: wire_pb2.RangeRequest, *, within_s: float = HOLD_S) -> wire_pb2.RangeResponse:
         """Reads keys."""
-        return await self._ask_about_keys(methods.RANGE, request, within_s)
+        return await self._request_keys(methods.RANGE, request, within_s)
 
     async def txn(self, request: wire_pb2.TxnRequest, *, within_s: float = HOLD_S) -> wire_pb2.TxnResponse:
         """Executes a transaction (``methods.transaction``)."""
-        return await self._ask_about_keys(methods.TXN, request, within_s)
+        return await self._request_keys(methods.TXN, request, within_s)
 
     async def put(self, request: wire_pb2.PutRequest, *, within_s: float = HOLD_S) -> wire_pb2.PutResponse:
         """Writes a key."""
-        return await self._ask_about_keys(methods.PUT, request, within_s)
+        return await self._request_keys(methods.PUT, request, within_s)
 
     async def compact(self, revision: int, *, within_s: float = HOLD_S) -> None:
         """Discards the history of the whole etcd cluster before this revision. Raises ``Compacted`` if that was done before."""
-        await self._ask(methods.COMPACT, wire_pb2.CompactionRequest(revision=revision), within_s)
+        await self._request(methods.COMPACT, wire_pb2.CompactionRequest(revision=revision), within_s)
 
     async def lease_grant(self, ttl_s: int, *, within_s: float = HOLD_S) -> int:
         """Creates a lease and returns its ID. If a response is lost, a second lease may be created, which expires unused."""
-        lease = (await self._ask(methods.LEASE_GRANT, wire_pb2.LeaseGrantRequest(ttl=ttl_s), within_s)).id
+        lease = (await self._request(methods.LEASE_GRANT, wire_pb2.LeaseGrantRequest(ttl=ttl_s), within_s)).id
         self.is_full = False
         return lease
 
     async def lease_revoke(self, lease: int, *, within_s: float = HOLD_S) -> None:
         """Revokes a lease, and deletes its keys. Raises ``Declined`` if it does not exist."""
-        await self._ask(methods.LEASE_REVOKE, wire_pb2.LeaseRevokeRequest(id=lease), within_s)
+        await self._request(methods.LEASE_REVOKE, wire_pb2.LeaseRevokeRequest(id=lease), within_s)
 
     async def lease_keep_alive(self, lease: int, *, within_s: float = HOLD_S) -> int:
         """Renews a lease. Returns its TTL in seconds, or 0 if the lease has already expired."""
@@ -130,22 +130,22 @@ class Members:
         respond."""
         member = next(member for member in self._members if member.endpoint == endpoint)
         try:
-            return await self._logged_in(partial(_ask, methods.STATUS, wire_pb2.StatusRequest()), member, STATUS_S)
+            return await self._logged_in(partial(_send_request, methods.STATUS, wire_pb2.StatusRequest()), member, STATUS_S)
         except Failure as failure:
             if failure.is_wrong_login:
                 self.refusal = str(failure.error())
             raise failure.error() if failure.is_final else Unavailable(f"{endpoint} does not answer: {failure}") from None
 
-    async def _ask(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
+    async def _request(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
         move_on_s = MOVE_ON_S + request.ByteSize() / BYTES_PER_S
-        return await self._repeat(partial(_ask, method, request), within_s, changes=method.changes, move_on_s=move_on_s)
+        return await self._repeat(partial(_send_request, method, request), within_s, changes=method.changes, move_on_s=move_on_s)
 
-    async def _ask_about_keys(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
+    async def _request_keys(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
         """Sends a key request, and updates ``is_stuck`` and ``refusal``. Key requests need the login, so only they show whether this server
         can use etcd."""
         responses = self._key_responses
         try:
-            response = await self._ask(method, request, within_s)
+            response = await self._request(method, request, within_s)
         except (Declined, OutOfSpace) as error:
             self._key_responses, self.is_stuck = self._key_responses + 1, False
             if isinstance(error, Forbidden):
@@ -171,8 +171,8 @@ class Members:
                 if not done:
                     self._leave(member, "no answer")
                     self._login.renew_if_suspect(self._members[self._current])
-                if answered := [task for task in done if task.exception() is None]:  # asyncio logs exceptions that were never retrieved
-                    return answered[0].result()
+                if succeeded := [task for task in done if task.exception() is None]:  # asyncio logs exceptions that were never retrieved
+                    return succeeded[0].result()
                 found = [_failure(task) for task in done]
                 is_open |= changes and any(failure.finding is Finding.OPEN for failure in found)
                 for failure in found:
@@ -197,11 +197,11 @@ class Members:
             response = await self._logged_in(send, member, timeout_s)
         except Failure as failure:
             if failure.finding is Finding.OVER:
-                self.answered_at, self.is_full = asyncio.get_running_loop().time(), True
+                self.responded_at, self.is_full = asyncio.get_running_loop().time(), True
             elif failure.finding in (Finding.NOT_DONE, Finding.OPEN):
                 self._leave(member, str(failure))
             raise
-        self.answered_at = asyncio.get_running_loop().time()
+        self.responded_at = asyncio.get_running_loop().time()
         member.is_heard()
         return response
 
@@ -231,8 +231,8 @@ def _failure(task: asyncio.Task[Any]) -> Failure:
     return error
 
 
-async def _ask(method: Method[Request, Response], request: Request, member: Member, timeout_s: float, token: str) -> Response:
-    return await member.ask(method, request, timeout_s, token)
+async def _send_request(method: Method[Request, Response], request: Request, member: Member, timeout_s: float, token: str) -> Response:
+    return await member.send(method, request, timeout_s, token)
 
 
 async def _keep_alive(lease: int, member: Member, timeout_s: float, token: str) -> wire_pb2.LeaseKeepAliveResponse:

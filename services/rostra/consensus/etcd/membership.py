@@ -40,7 +40,7 @@ class EtcdMembership:
         if request.from_leader and leader is None:
             raise NoLeader
         if request.from_leader and leader is not None and not leadership.is_leader:
-            return await self._peers.ask_for_configuration(leader)
+            return await self._peers.get_leader_configuration(leader)
         others = [member.id for member in view.configuration.members if member.id != view.id] if leadership.is_leader else []
         return consensus_pb2.GetConfigurationResponse(
             index=view.log.last_index,
@@ -54,7 +54,7 @@ class EtcdMembership:
         """Requests another server's commit index and last contact, which the leader has no other way to learn. Returns None if the server
         does not respond."""
         try:
-            leadership = (await self._peers.ask_status_of(peer, STATUS_S)).leadership
+            leadership = (await self._peers.get_status_of(peer, STATUS_S)).leadership
         except RostraError:
             return None
         silent_ms = leadership.last_contact_ms if leadership.last_contact_ms > SILENT_MS else 0
@@ -80,7 +80,7 @@ class EtcdMembership:
         if leader.leader is None:
             raise NoLeader
         if not leader.is_leader:
-            return await self._peers.ask_to_transfer(leader.leader, request)
+            return await self._peers.forward_leadership_transfer(leader.leader, request)
         return consensus_pb2.TransferLeadershipResponse(leader=(await self._consensus.transfer_leadership()).leader_name)
 
     def bootstrap(self, request: consensus_pb2.BootstrapRequest) -> consensus_pb2.BootstrapResponse:

@@ -64,7 +64,7 @@ class Reads:
                 self._arrived.clear()
                 current, self._next = self._next, None
                 assert current is not None
-                index = await self._ask()
+                index = await self._run_round()
                 if not current.done():
                     current.set_result(index)
         finally:
@@ -73,7 +73,7 @@ class Reads:
                 if batch is not None:
                     self.forget(batch)
 
-    async def _ask(self) -> int:
+    async def _run_round(self) -> int:
         try:
             async with asyncio.timeout(ATTEMPT_S):
                 await self._follower.caught_up()

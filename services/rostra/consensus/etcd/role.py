@@ -91,7 +91,7 @@ class EtcdRole:
             rng=rng,
         )
         self._succession = Succession(
-            self.consensus, self._peers.ask_status_of, lambda _: self.consensus.transfer_leadership(), elects=False
+            self.consensus, self._peers.get_status_of, lambda _: self.consensus.transfer_leadership(), elects=False
         )
         membership = EtcdMembership(self.consensus, members, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)

@@ -70,7 +70,7 @@ class State:
         """Whether this server may use the log. A new server must first verify that the log does not belong to another cluster."""
         self.gaps = 0
         """How often the local log was reset without proof that the new entries continue the old ones."""
-        self._asked_after: LastBatch | None = None
+        self._last_at_page_request: LastBatch | None = None
         """The end of the log at the last ``page_request``."""
         self._configuration: Configuration | None = None
 
@@ -122,7 +122,7 @@ class State:
         """Returns a transaction that reads, at one revision, up to ``limit`` batches starting with the last known one, and all metadata
         keys."""
         keys, last = self.keys, self.log.last
-        self._asked_after = last
+        self._last_at_page_request = last
         start = keys.log_start if last is None else keys.log(last.first)
         ranges = (
             wire_pb2.RangeRequest(key=start, range_end=keys.log_end, limit=limit),
@@ -134,7 +134,7 @@ class State:
 
     def take_page(self, response: wire_pb2.TxnResponse) -> Found:
         """Applies the response to the last ``page_request``. Raises ``Restored`` if etcd has lost entries that this server has."""
-        if self.log.last != self._asked_after:  # the page may be older than the log, so it proves nothing
+        if self.log.last != self._last_at_page_request:  # the page may be older than the log, so it proves nothing
             self.is_current = False  # freeze the log until the next page arrives
             return Found.MORE
         batches, beginning, head, tail = (each.response_range for each in response.responses)

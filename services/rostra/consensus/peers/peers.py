@@ -99,7 +99,7 @@ class Peers:
         """Returns the node IDs of the servers that gossip shows. They are needed because a new or lagging server may not have its leader in
         its Raft configuration."""
         self.tickets = Tickets()
-        self.ticket_check = TicketCheck(self._other_servers, self._ask_for_ticket)
+        self.ticket_check = TicketCheck(self._other_servers, self._request_ticket)
         self._links: dict[PeerId, Link] = {}
         self._forwarders: dict[PeerId, Forwarder] = {}
         self._tasks: asyncio.TaskGroup | None = None
@@ -179,15 +179,15 @@ class Peers:
                 offset += len(data)
             return await stream.finish(offset) >= meta.index
 
-    async def ask_status(self, address: str) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+    async def get_status_at(self, address: str) -> consensus_pb2.ConsensusServiceGetStatusResponse:
         """Returns the status of the server at that address."""
         async with self.connector.connect(address) as channel:
             request = consensus_pb2.ConsensusServiceGetStatusRequest()
-            return await _asked(ConsensusServiceStub(channel).GetStatus(request, timeout=CALL_TIMEOUT_S))
+            return await _await_rpc(ConsensusServiceStub(channel).GetStatus(request, timeout=CALL_TIMEOUT_S))
 
-    async def ask_status_of(self, peer: PeerId, timeout_s: float) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+    async def get_status_of(self, peer: PeerId, timeout_s: float) -> consensus_pb2.ConsensusServiceGetStatusResponse:
         """Returns the status of a known server, using the persistent connection to it."""
-        return await _asked(self._consensus_of(peer).GetStatus(consensus_pb2.ConsensusServiceGetStatusRequest(), timeout=timeout_s))
+        return await _await_rpc(self._consensus_of(peer).GetStatus(consensus_pb2.ConsensusServiceGetStatusRequest(), timeout=timeout_s))
 
     def gossip_of(self, peer: PeerId) -> GossipClient:
         """Returns a client that reads the member list of a known server through its server port."""
@@ -199,25 +199,27 @@ class Peers:
         known = (*(PeerId(node_id, "") for node_id in self.by_gossip()), *self.book.members())
         return [peer for peer in known if peer.node_id != self.identity.id]
 
-    async def _ask_for_ticket(self, peer: PeerId) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+    async def _request_ticket(self, peer: PeerId) -> consensus_pb2.ConsensusServiceGetStatusResponse:
         """Requests the peer's status in order to verify a ticket, the secret with which a server proves that it is one. Waits for the
         connection, because a restarted server may call before this one has reconnected to it."""
         request = consensus_pb2.ConsensusServiceGetStatusRequest(ticket_for=self.identity.id)
-        return await _asked(self._consensus_of(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
+        return await _await_rpc(self._consensus_of(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
 
-    async def ask_to_change(self, leader: PeerId, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
+    async def forward_member_change(self, leader: PeerId, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
         """Forwards a membership change to the leader."""
-        return await _asked(self._consensus_of(leader).ChangeMember(request, timeout=HOLD_S))
+        return await _await_rpc(self._consensus_of(leader).ChangeMember(request, timeout=HOLD_S))
 
-    async def ask_to_transfer(
+    async def forward_leadership_transfer(
         self, leader: PeerId, request: consensus_pb2.TransferLeadershipRequest
     ) -> consensus_pb2.TransferLeadershipResponse:
         """Forwards a leadership transfer to the leader."""
-        return await _asked(self._consensus_of(leader).TransferLeadership(request, timeout=HOLD_S))
+        return await _await_rpc(self._consensus_of(leader).TransferLeadership(request, timeout=HOLD_S))
 
-    async def ask_for_configuration(self, leader: PeerId) -> consensus_pb2.GetConfigurationResponse:
+    async def get_leader_configuration(self, leader: PeerId) -> consensus_pb2.GetConfigurationResponse:
         """Returns the Raft configuration as the leader knows it."""
-        return await _asked(self._consensus_of(leader).GetConfiguration(consensus_pb2.GetConfigurationRequest(), timeout=CALL_TIMEOUT_S))
+        return await _await_rpc(
+            self._consensus_of(leader).GetConfiguration(consensus_pb2.GetConfigurationRequest(), timeout=CALL_TIMEOUT_S)
+        )
 
     def _consensus_of(self, leader: PeerId) -> ConsensusServiceAsyncStub:
         channel = self.channel(leader)
@@ -266,7 +268,7 @@ class Peers:
         return float(min(longest, shortest * 2 ** min(failures, 16)) * self.rng.uniform(0.5, 1.0))
 
 
-async def _asked(call: Awaitable[T]) -> T:
+async def _await_rpc(call: Awaitable[T]) -> T:
     try:
         return readable(await call)
     except aio.AioRpcError as error:

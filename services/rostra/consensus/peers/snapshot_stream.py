@@ -23,7 +23,7 @@ class SnapshotStream(BidiStream[raft_pb2.InstallSnapshotRequest, raft_pb2.Instal
     async def resume_at(self) -> int:
         """Returns the next offset that the peer needs. Raises the peer's error if it refuses the snapshot."""
         async with _time_limit():
-            return (await self._answer()).received_bytes
+            return (await self._read_response()).received_bytes
 
     async def send(self, offset: int, data: bytes) -> None:
         """Sends one chunk."""
@@ -36,11 +36,11 @@ class SnapshotStream(BidiStream[raft_pb2.InstallSnapshotRequest, raft_pb2.Instal
         covers."""
         async with _time_limit():
             await self.write(raft_pb2.InstallSnapshotRequest(chunk=raft_pb2.SnapshotChunk(offset=offset, last=True)))
-            while (response := await self._answer()).WhichOneof("content") != "installed_index":
+            while (response := await self._read_response()).WhichOneof("content") != "installed_index":
                 pass
         return response.installed_index
 
-    async def _answer(self) -> raft_pb2.InstallSnapshotResponse:
+    async def _read_response(self) -> raft_pb2.InstallSnapshotResponse:
         response = await self.read()
         if response.HasField("refusal"):
             raise error_from_detail(response.refusal)

@@ -241,8 +241,8 @@ class Bootstrapper:
         """Raises ``Conflict`` if one of these servers may also start a cluster alone, and has a lower node ID."""
         for server in empty:
             if server.node_id < self._consensus.core.id.node_id:
-                refusal = (await self._ask(server.address, server.node_id, None)).reason
-                if not refusal or (await self._peers.ask_status(server.address)).cluster_id:  # it may have started one just now
+                refusal = (await self._request_promise(server.address, server.node_id, None)).reason
+                if not refusal or (await self._peers.get_status_at(server.address)).cluster_id:  # it may have started one just now
                     raise Conflict(f"server {server.name} starts the cluster, because it has a lower node ID")
 
     async def _check_dev_agents(self) -> None:
@@ -264,16 +264,16 @@ class Bootstrapper:
         statuses: dict[Server, Status] = {}
         failures: list[str] = []
 
-        async def ask(server: Server) -> None:
+        async def fetch_status(server: Server) -> None:
             try:
-                status = await self._peers.ask_status(server.address)
+                status = await self._peers.get_status_at(server.address)
                 if status.id.node_id != server.node_id and not status.cluster_id:
                     raise Unavailable(f"the address belongs to node {status.id.node_id} now, not to {server.node_id}")
                 statuses[server] = status
             except RostraError as error:
                 failures.append(f"server {server.name} does not respond at {server.address}: {error}")
 
-        await asyncio.gather(*map(ask, servers))
+        await asyncio.gather(*map(fetch_status, servers))
         if failures and not any(status.cluster_id for status in statuses.values()):
             raise Unavailable(min(failures))
         return dict(sorted(statuses.items()))
@@ -336,7 +336,7 @@ class Bootstrapper:
             if peer == own:
                 _, reason = await on_disk(self._promises.promise, configuration, self._expect, first_index)
             else:
-                response = await self._ask(servers[peer].address, peer.node_id, configuration, first_index)
+                response = await self._request_promise(servers[peer].address, peer.node_id, configuration, first_index)
                 reason = "" if response.promised else response.reason or "it gave no promise"
             if reason:
                 raise Conflict(f"{servers[peer].address}: {reason}")
@@ -359,7 +359,7 @@ class Bootstrapper:
                 if self._promises.promised is not None:
                     promises[peer] = self._promises.promised, self._promises.first_index
                 continue
-            response = await self._ask(server.address, server.node_id, None)
+            response = await self._request_promise(server.address, server.node_id, None)
             if response.HasField("store") and peer_from_proto(response.store) != peer:
                 raise Conflict(f"server {server.name} at {server.address} was re-created just now")
             if response.reason == WAS_ADMITTED and peer not in wanted.voters:
@@ -381,7 +381,7 @@ class Bootstrapper:
             raise Conflict(conflicts[0])
         return None
 
-    async def _ask(
+    async def _request_promise(
         self, address: str, node_id: str, configuration: Configuration | None, first_index: int = 1
     ) -> raft_pb2.PromiseBootstrapResponse:
         """Requests a server's promise for ``configuration``. If that is None, only queries what the server has already promised."""

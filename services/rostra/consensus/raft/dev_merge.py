@@ -79,13 +79,13 @@ class DevMerge(Part):
         if len(clusters) < 2:
             return ()
         try:
-            return [await self._ask(each) for each in members]
+            return [await self._query_server(each) for each in members]
         except RostraError as error:
             log.debug("cannot compare the clusters", extra={"reason": error})
             return ()
 
-    async def _ask(self, member: Member) -> SeenServer:
-        status = await self._peers.ask_status(server_address(member))
+    async def _query_server(self, member: Member) -> SeenServer:
+        status = await self._peers.get_status_at(server_address(member))
         return SeenServer(
             cluster_id=status.cluster_id,
             has_leader=bool(status.leadership.leader),

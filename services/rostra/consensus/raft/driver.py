@@ -245,7 +245,7 @@ class Consensus:
             core.persisted(number, now)
         if self._proposer.waiting and now >= self._gathers_until():
             self._proposer.append_all(now)
-        self._reads.ask(core, self._clock)
+        self._reads.submit(core, self._clock)
         if (late_s := now - core.heartbeat_at) >= 0:
             HEARTBEAT_DELAY.observe(late_s)
         core.tick(now)
@@ -292,7 +292,7 @@ class Consensus:
         self._proposer.settle(now)
         self._update_leadership()
         if ready.reads:
-            self._reads.answer(ready.reads)
+            self._reads.deliver_results(ready.reads)
         self.state_machines.wake()
 
     def _write(self, write: Write, now: float) -> None:

@@ -37,7 +37,7 @@ class RaftMembership:
         if request.from_leader and core.leader is None:
             raise NoLeader()
         if request.from_leader and core.leader is not None and core.leader != core.id:
-            return await self._peers.ask_for_configuration(core.leader)
+            return await self._peers.get_leader_configuration(core.leader)
         ages = self._consensus.contact_ages_s()
         progress = [
             consensus_pb2.MemberProgress(
@@ -63,7 +63,7 @@ class RaftMembership:
             raise BadRequest("action is required: add learner, promote or remove", field="action")
         core = self._consensus.core
         if core.leader is not None and core.leader != core.id:
-            return await self._peers.ask_to_change(core.leader, request)
+            return await self._peers.forward_member_change(core.leader, request)
         member = member_from_proto(request.member)
         if not member.id.store_id:
             store = await self._store_at(member) if action is ChangeAction.ADD_LEARNER else self._member_of(member.id.node_id).store_id
@@ -73,7 +73,7 @@ class RaftMembership:
 
     async def _store_at(self, member: Member) -> str:
         """Returns the store ID of a server that is about to be added. Raises ``Conflict`` if that server cannot join this cluster."""
-        status = await self._peers.ask_status(member.address)
+        status = await self._peers.get_status_at(member.address)
         if status.id.node_id != member.id.node_id:
             raise Conflict(f"{member.address} is node {status.id.node_id}, not {member.id.node_id}")
         if status.cluster_id not in ("", self._consensus.core.cluster_id):
@@ -88,7 +88,7 @@ class RaftMembership:
     async def transfer_leadership(self, request: consensus_pb2.TransferLeadershipRequest) -> consensus_pb2.TransferLeadershipResponse:
         core = self._consensus.core
         if core.leader is not None and core.leader != core.id:
-            return await self._peers.ask_to_transfer(core.leader, request)
+            return await self._peers.forward_leadership_transfer(core.leader, request)
         target = self._member_of(request.node_id) if request.node_id else None
         leads_already = target is not None and target == core.leader and core.transfer_target is None
         leadership = self._consensus.leadership if leads_already else await self._consensus.transfer_leadership(target)

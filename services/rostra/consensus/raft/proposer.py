@@ -41,8 +41,8 @@ class Proposer:
         """The proposals to append to the log."""
         self._waiting_count = 0
         self._waiting_size = 0
-        self._answered_count = 0
-        self._answered_at = -math.inf
+        self._completed_count = 0
+        self._completed_at = -math.inf
         self._pending = PendingProposals()
         self._seen_commit = core.commit_index
         self._seen_term = 0
@@ -80,14 +80,14 @@ class Proposer:
         and one fsync serves all. Otherwise the first caller would start an fsync alone, and the others would have to wait for it. The wait
         is short compared with an fsync, and a single caller never waits.
         """
-        if self._waiting_count >= self._answered_count:
+        if self._waiting_count >= self._completed_count:
             return -math.inf
-        return self._answered_at + min(sync_s * GATHER_PART, GATHER_S)
+        return self._completed_at + min(sync_s * GATHER_PART, GATHER_S)
 
     def append_all(self, now: float) -> None:
         """Appends all waiting proposals to the log, in one batch."""
         waiting, self.waiting = self.waiting, []
-        self._waiting_count = self._waiting_size = self._answered_count = 0
+        self._waiting_count = self._waiting_size = self._completed_count = 0
         core = self._core
         accepted: list[_Waiting] = []
         for one in waiting:
@@ -141,8 +141,8 @@ class Proposer:
             if self._pending.has_former:
                 self._pending.committed(core.commit_index, core.log.term)
         if self._pending.count < before:
-            self._answered_count += before - self._pending.count
-            self._answered_at = now
+            self._completed_count += before - self._pending.count
+            self._completed_at = now
 
     def give_up(self) -> None:
         """Fails all proposals because the server is stopping. Those that are already in the log get ``UnknownOutcome``."""

@@ -20,7 +20,7 @@ class ReadBatches:
     def __init__(self, max_pending: int) -> None:
         self._max_pending = max_pending
         self._filling: dict[ReadMode, asyncio.Future[int]] = {}
-        self._asked: dict[int, asyncio.Future[int]] = {}
+        self._in_flight: dict[int, asyncio.Future[int]] = {}
         self._count = secrets.randbits(48)
         """The ID of the last request. It starts at a random value, so that after a restart no late reply to an old request matches a new
         one."""
@@ -30,12 +30,12 @@ class ReadBatches:
         do not cancel it."""
         future = self._filling.get(mode)
         if future is None:
-            if len(self._asked) >= self._max_pending:
+            if len(self._in_flight) >= self._max_pending:
                 raise Busy("too many reads are waiting")
             future = self._filling[mode] = asyncio.get_running_loop().create_future()
         return future
 
-    def ask(self, core: Core, clock: Callable[[], float]) -> None:
+    def submit(self, core: Core, clock: Callable[[], float]) -> None:
         """Closes the batches, then reads the clock, then requests a read index from the core. This order matters (docs/architecture.md,
         "A read")."""
         if not self._filling:
@@ -44,32 +44,32 @@ class ReadBatches:
         now = clock()
         for mode, future in closed.items():
             self._count += 1
-            self._asked[self._count] = future
+            self._in_flight[self._count] = future
             core.read_index(self._count, mode, now)
             if mode is ReadMode.QUORUM:
                 RAFT.count("raft.verify_leader")
 
-    def answer(self, results: Iterable[ReadResult]) -> None:
+    def deliver_results(self, results: Iterable[ReadResult]) -> None:
         """Passes the responses of the core to the readers."""
         for result in results:
-            future = self._asked.pop(result.context, None)
+            future = self._in_flight.pop(result.context, None)
             if future is not None and not future.done():
                 future.set_result(result.index)
 
     def forget(self, core: Core, future: asyncio.Future[int]) -> None:
         """Abandons a batch whose response may be lost. Its readers get 0 and retry, which is safe because a later index is equally
         valid."""
-        for context, asked in list(self._asked.items()):
-            if asked is future:
-                del self._asked[context]
+        for context, pending in list(self._in_flight.items()):
+            if pending is future:
+                del self._in_flight[context]
                 core.forget_read(context)
                 if not future.done():
                     future.set_result(0)
 
     def give_up(self) -> None:
         """Gives all readers the result 0, because the server is stopping."""
-        for future in [*self._filling.values(), *self._asked.values()]:
+        for future in [*self._filling.values(), *self._in_flight.values()]:
             if not future.done():
                 future.set_result(0)
         self._filling.clear()
-        self._asked.clear()
+        self._in_flight.clear()

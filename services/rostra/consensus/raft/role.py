@@ -145,7 +145,7 @@ class ConsensusRole:
             rng=rng,
         )
         hand_over = partial(self.consensus.transfer_leadership, timeout_s=2 * settings.timing.election_timeout_s)
-        self._succession = Succession(self.consensus, self._peers.ask_status_of, hand_over, elects=True)
+        self._succession = Succession(self.consensus, self._peers.get_status_of, hand_over, elects=True)
         membership = RaftMembership(self.consensus, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
         self.servicer.process_id = hint.process_id if hint else ""

@@ -138,7 +138,7 @@ class StateMachines(Attachments):
             self._next_check_at = now + (RETRY_S if core.cannot_write else self._limits.snapshot_interval_s)
             taken = 0 if core.snapshot is None else core.snapshot.index
             is_due = self._primary.applied_index - taken >= self._limits.snapshot_threshold or self._primary.advised_snapshot_index > taken
-            if is_due and self._may_ask():
+            if is_due and self._may_request_snapshot():
                 self._primary.want_snapshot(self._primary.applied_index)
                 self._snapshot_wanted_at = now
 
@@ -151,11 +151,11 @@ class StateMachines(Attachments):
 
     def _is_due(self, unsaved: int) -> bool:
         core = self.core
-        if unsaved < retention.WORTH_BYTES or self._snapshot_wanted_at is not None or not self._may_ask():
+        if unsaved < retention.WORTH_BYTES or self._snapshot_wanted_at is not None or not self._may_request_snapshot():
             return False
         return core.cannot_write or unsaved >= retention.due_bytes(core.options, self._snapshot_bytes, short=self._is_short(unsaved))
 
-    def _may_ask(self) -> bool:
+    def _may_request_snapshot(self) -> bool:
         """Whether the last snapshot is completely finished. Until the log store records it, the previous one still occupies disk space."""
         return not self._is_saving and self._paused_until is None and self._store.latest_snapshot == self.core.snapshot
 
@@ -267,6 +267,6 @@ class StateMachines(Attachments):
 
     def _replace_snapshot(self, corrupt: SnapshotMeta) -> None:
         """Requests a new snapshot, because no peer can catch up from a corrupt or missing one. The core accepts only a later index."""
-        if self._primary is not None and self._snapshot_wanted_at is None and self._may_ask():
+        if self._primary is not None and self._snapshot_wanted_at is None and self._may_request_snapshot():
             self._primary.want_snapshot(corrupt.index + 1)
             self._snapshot_wanted_at = self._clock()

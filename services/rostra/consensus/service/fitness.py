@@ -18,7 +18,7 @@ from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.service import stalls
 from rostra.consensus.service.engine import Engine
-from rostra.consensus.service.succession import ASK_S, Status
+from rostra.consensus.service.succession import STATUS_TIMEOUT_S, Status
 from rostra.errors import RostraError, Timeout
 from rostra.v1.consensus_pb2 import ServerLinks
 
@@ -36,7 +36,7 @@ MAX_LOOKUPS: Final = 8
 class OtherServers(Protocol):
     """The part of ``Peers`` that is needed here."""
 
-    async def ask_status_of(self, peer: PeerId, timeout_s: float) -> Status: ...
+    async def get_status_of(self, peer: PeerId, timeout_s: float) -> Status: ...
 
     def gossip_of(self, peer: PeerId) -> GossipClient: ...
 
@@ -122,7 +122,7 @@ class Fitness(part.Part):
         is_isolated = (await self._examine_gossip({})).gossip_isolated
         witnesses = list(others) if is_isolated else self._witnesses(others)
 
-        async def ask(peer: PeerId) -> set[str]:
+        async def alive_according_to(peer: PeerId) -> set[str]:
             try:
                 alive = await _with_status(self._peers.gossip_of(peer), names, MemberStatus.ALIVE)
             except Timeout:
@@ -135,7 +135,7 @@ class Fitness(part.Part):
                 alive.discard(others[peer])  # version 0.6 lists itself as alive, and does not report a partition
             return alive
 
-        return set().union(*await asyncio.gather(*map(ask, witnesses)))
+        return set().union(*await asyncio.gather(*map(alive_according_to, witnesses)))
 
     def _witnesses(self, others: Collection[PeerId]) -> Sequence[PeerId]:
         """Returns the servers whose member list is current. An isolated server lists dead members as alive for a long time."""
@@ -155,7 +155,7 @@ class Fitness(part.Part):
 
     async def _examine_gossip(self, others: Mapping[PeerId, str]) -> ServerLinks:
         try:
-            pool = (await self._gossip.get_status(ASK_S)).pools.get(LAN)
+            pool = (await self._gossip.get_status(STATUS_TIMEOUT_S)).pools.get(LAN)
             if pool is None:
                 return ServerLinks(lacks_gossip=True)
             failed = await _with_status(self._gossip, others.values(), MemberStatus.FAILED) if int(pool.stats.get("failed", 0)) else ()
@@ -167,14 +167,14 @@ class Fitness(part.Part):
         )
 
     async def _poll(self, others: Collection[PeerId]) -> dict[PeerId, Status]:
-        async def ask(peer: PeerId) -> Status | None:
+        async def fetch_status(peer: PeerId) -> Status | None:
             try:
-                status = await self._peers.ask_status_of(peer, ASK_S)
+                status = await self._peers.get_status_of(peer, STATUS_TIMEOUT_S)
             except RostraError:
                 return None
             return status if status.id.store_id == peer.store_id else None
 
-        responses = await asyncio.gather(*map(ask, others))
+        responses = await asyncio.gather(*map(fetch_status, others))
         return {peer: status for peer, status in zip(others, responses, strict=True) if status is not None}
 
 
@@ -185,5 +185,5 @@ def _hears_members(links: ServerLinks) -> bool:
 async def _with_status(gossip: GossipClient, names: Collection[str], status: MemberStatus) -> set[str]:
     """Returns the members among ``names`` that have this status."""
     filters = names if len(names) <= MAX_LOOKUPS else [""]
-    lists = await asyncio.gather(*(gossip.list_members(LAN, status, ASK_S, name=name) for name in filters))
+    lists = await asyncio.gather(*(gossip.list_members(LAN, status, STATUS_TIMEOUT_S, name=name) for name in filters))
     return {member.name for members, _ in lists for member in members}.intersection(names)

@@ -99,7 +99,7 @@ def stats_of(core: Core, applied_index: int, now: float) -> dict[str, str]:
         "latest_configuration": describe_configuration(core.configuration),
         "latest_configuration_index": str(core.history.latest_index),
         "num_peers": str(len(voters - {core.id})),
-        "read_grant": str(int(core.answers_by_grant(now))),
+        "read_grant": str(int(core.has_read_grant(now))),
         "state": state_of(core).capitalize(),
         "term": str(core.term),
     }

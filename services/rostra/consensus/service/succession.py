@@ -27,7 +27,7 @@ from rostra.v1 import consensus_pb2
 log = logging.getLogger("rostra.consensus")
 
 TROUBLE: Final = "not_applying"
-ASK_S: Final = 1.0
+STATUS_TIMEOUT_S: Final = 1.0
 """Timeout of a status request to another server."""
 
 Status: TypeAlias = consensus_pb2.ConsensusServiceGetStatusResponse
@@ -36,21 +36,21 @@ Status: TypeAlias = consensus_pb2.ConsensusServiceGetStatusResponse
 class Succession:
     """Monitors this server's progress, and transfers leadership away from it while it is stalled.
 
-    ``ask`` returns the status of another server within a timeout. ``hand_over`` returns when another server leads. ``elects`` is true if
-    the servers elect the leader, so that a majority of them must be able to store a vote.
+    ``get_status`` returns the status of another server within a timeout. ``hand_over`` returns when another server leads. ``elects`` is
+    true if the servers elect the leader, so that a majority of them must be able to store a vote.
     """
 
     def __init__(
         self,
         engine: Engine,
-        ask: Callable[[PeerId, float], Awaitable[Status]],
+        get_status: Callable[[PeerId, float], Awaitable[Status]],
         hand_over: Callable[[PeerId], Awaitable[object]],
         *,
         elects: bool,
     ) -> None:
         self._engine = engine
         self._stalls = engine.state_machines.stalls
-        self._ask = ask
+        self._get_status = get_status
         self._hand_over = hand_over
         self._elects = elects
         self._logged: set[str] = set()
@@ -118,7 +118,7 @@ class Succession:
     async def _status_of(self, peer: PeerId) -> Status | None:
         """Returns the status of a server, or None if it does not respond or does not follow this leader."""
         try:
-            status = await self._ask(peer, ASK_S)
+            status = await self._get_status(peer, STATUS_TIMEOUT_S)
         except RostraError:
             return None
         if status.id.store_id != peer.store_id or status.leadership.term != self._engine.leadership.term:

@@ -51,20 +51,20 @@ class Tickets:
 
 
 class TicketCheck:
-    """Verifies the tickets of incoming calls. ``servers`` returns the other servers of the datacenter. ``ask`` returns the status of one of
-    them, including the ticket digest for this node."""
+    """Verifies the tickets of incoming calls. ``servers`` returns the other servers of the datacenter. ``get_status`` returns the status of
+    one of them, including the ticket digest for this node."""
 
     def __init__(
         self,
         servers: Callable[[], Iterable[PeerId]],
-        ask: Callable[[PeerId], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]],
+        get_status: Callable[[PeerId], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._servers = servers
-        self._ask = ask
+        self._get_status = get_status
         self._clock = clock
         self._digests: dict[str, bytes] = {}
-        self._asking: dict[str, asyncio.Task[None]] = {}
+        self._digest_requests: dict[str, asyncio.Task[None]] = {}
         self._old_at = -math.inf
         self._warned_at = -math.inf
 
@@ -76,15 +76,15 @@ class TicketCheck:
             return Standing.NO
         digest, servers = _digest(ticket), {server.node_id: server for server in self._servers()}
         self._digests = {node_id: known for node_id, known in self._digests.items() if node_id in servers}
-        if (standing := self._by_answers(digest)) is not Standing.NO:
+        if (standing := self._check_known_digests(digest)) is not Standing.NO:
             return standing
         waiting = {self._request_digest(server) for server in servers.values()}
         while waiting and standing is Standing.NO:
             _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-            standing = self._by_answers(digest)
+            standing = self._check_known_digests(digest)
         return standing
 
-    def _by_answers(self, digest: bytes) -> Standing:
+    def _check_known_digests(self, digest: bytes) -> Standing:
         if digest in self._digests.values():
             return Standing.YES
         return Standing.FOR_NOW if self._clock() - self._old_at < OLD_S else Standing.NO
@@ -92,16 +92,16 @@ class TicketCheck:
     def _request_digest(self, server: PeerId) -> asyncio.Task[None]:
         """Returns the task that fetches a server's digest. All callers share it. It outlives them, so that a caller that timed out is
         recognised at its next attempt."""
-        if server.node_id not in self._asking:
+        if server.node_id not in self._digest_requests:
             # An empty context: the request must not carry the token of the caller.
             task = asyncio.create_task(self._learn(server), name=f"consensus: ticket of {server.node_id}", context=contextvars.Context())
-            task.add_done_callback(lambda _: self._asking.pop(server.node_id))
-            self._asking[server.node_id] = task
-        return self._asking[server.node_id]
+            task.add_done_callback(lambda _: self._digest_requests.pop(server.node_id))
+            self._digest_requests[server.node_id] = task
+        return self._digest_requests[server.node_id]
 
     async def _learn(self, server: PeerId) -> None:
         try:
-            status = await self._ask(server)
+            status = await self._get_status(server)
         except (RostraError, aio.UsageError):  # it is down, or this server stops
             return
         if status.id.node_id != server.node_id:

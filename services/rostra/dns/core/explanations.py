@@ -71,7 +71,7 @@ def explain(entry: Entry, view: View, zone: Zone, settings: DnsSettings) -> Expl
             return Explanation(False, records.left_out.value, worst.check_id)
 
 
-def count_answered(view: View, zone: Zone, seen: View) -> int:
+def count_resolvable(view: View, zone: Zone, seen: View) -> int:
     """Returns how many of the instances in ``seen``, the caller's view of the service, can appear in DNS answers."""
     if seen is view:
         return len(select(view, zone.instance).usable)

@@ -42,8 +42,8 @@ def answer_node(question: Question, name: str) -> Answer:
         return alias_to(records.addresses, question.settings.node_ttl_s)
     addresses = address_bodies(records.addresses, question.qtype)
     answer = records_of(addresses + (records.texts if question.qtype in (RRType.TXT, RRType.ANY) else ()))
-    asked_address = question.qtype in (RRType.A, RRType.AAAA) and question.settings.enable_additional_node_meta_txt
-    additional = records_of(records.texts) if asked_address else ()
+    wants_meta_txt = question.qtype in (RRType.A, RRType.AAAA) and question.settings.enable_additional_node_meta_txt
+    additional = records_of(records.texts) if wants_meta_txt else ()
     if answer:
         return Answer(answer=answer, additional=additional)
     if question.settings.compat.node_nodata_without_soa:
@@ -72,8 +72,8 @@ def answer_reverse(question: Question) -> Answer | None:
     """Resolves ``….in-addr.arpa`` and ``….ip6.arpa`` to the names of the nodes at that address, or else of the services. The names are
     always in the first domain. Returns None if the name should be treated as outside of our domains."""
     address = read_reverse(question.labels)
-    is_asked = question.qtype in (RRType.PTR, RRType.ANY) or question.settings.compat.address_of_any_type
-    if address is None or not is_asked:
+    is_reverse_type = question.qtype in (RRType.PTR, RRType.ANY) or question.settings.compat.address_of_any_type
+    if address is None or not is_reverse_type:
         return None
     zone, text = question.zone, canonical_address(str(address))
     names = [zone.node_name(node) for node in _nodes_at(question, text)]

@@ -56,7 +56,7 @@ class QueryAcked(Struct, frozen=True):
     responder: str
 
 
-class QueryAnswered(Struct, frozen=True):
+class QueryResponded(Struct, frozen=True):
     """A member has responded to this member's query. Reported once for each member."""
 
     key: QueryKey
@@ -70,13 +70,13 @@ class QueryClosed(Struct, frozen=True):
     key: QueryKey
 
 
-QueryEvent: TypeAlias = QueryAcked | QueryAnswered | QueryClosed
+QueryEvent: TypeAlias = QueryAcked | QueryResponded | QueryClosed
 
 
 class _Open(Struct):
     deadline: float
     acked: set[str] = field(default_factory=set)
-    answered: set[str] = field(default_factory=set)
+    responded: set[str] = field(default_factory=set)
 
 
 class Queries:
@@ -101,7 +101,7 @@ class Queries:
     def deadline(self) -> float:
         return min((query.deadline for query in self._open.values()), default=math.inf)
 
-    def ask(self, request: QueryRequest, source: Address, source_node: str, timeout_s: float, now: float) -> Query:
+    def create(self, request: QueryRequest, source: Address, source_node: str, timeout_s: float, now: float) -> Query:
         """Creates a query of this member. The caller must also pass it to ``receive``, like any other query."""
         if not self.has_room:
             raise BadRequest("too many queries of this member are open")
@@ -142,11 +142,11 @@ class Queries:
         if query is None:
             raise WireError(Reason.STALE, "answer to a query")
         is_ack = bool(response.flags & QueryFlag.ACK)
-        seen = query.acked if is_ack else query.answered
+        seen = query.acked if is_ack else query.responded
         if response.responder in seen:
             return None
         seen.add(response.responder)
-        return QueryAcked(key, response.responder) if is_ack else QueryAnswered(key, response.responder, response.payload)
+        return QueryAcked(key, response.responder) if is_ack else QueryResponded(key, response.responder, response.payload)
 
     def expire(self, now: float) -> list[QueryClosed]:
         closed = [key for key, query in self._open.items() if query.deadline <= now]

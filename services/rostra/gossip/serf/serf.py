@@ -25,10 +25,10 @@ from rostra.gossip.serf.lamport import LAST_TIME
 from rostra.gossip.serf.members import SerfMembers
 from rostra.gossip.serf.queries import (
     Queries,
-    QueryAnswered,
     QueryEvent,
     QueryKey,
     QueryRequest,
+    QueryResponded,
     default_timeout_s,
 )
 from rostra.gossip.serf.query_responses import CONFLICT_QUERY, DirectMessage, KeyChangeRequested, KeysChanged, QueryResponder
@@ -146,7 +146,7 @@ class SerfLayer:
             case NameClaimed(node=node):
                 self._events.append(event)
                 if node.name == self._name and self._votes_on_names and self._vote is None and self.queries.has_room:
-                    key = self.ask(QueryRequest(CONFLICT_QUERY, self._name.encode()), now)
+                    key = self.send_query(QueryRequest(CONFLICT_QUERY, self._name.encode()), now)
                     self._vote = NameVote(key, self._membership.local.address)
             case _:
                 assert_never(event)
@@ -245,7 +245,7 @@ class SerfLayer:
         if (event := self.queries.on_response(response)) is None:
             return
         if self._vote is not None and event.key == self._vote.key:
-            if isinstance(event, QueryAnswered):
+            if isinstance(event, QueryResponded):
                 self._vote.count(event.payload)
             return
         self._events.append(event)
@@ -260,9 +260,9 @@ class SerfLayer:
 
     # Commands
 
-    def ask(self, request: QueryRequest, now: float) -> QueryKey:
+    def send_query(self, request: QueryRequest, now: float) -> QueryKey:
         default_s = default_timeout_s(self._timing.gossip_interval_s, self._timing.query_timeout_mult, self.members.alive_count)
-        query = self.queries.ask(request, self._membership.local.address, self._name, request.timeout_s or default_s, now)
+        query = self.queries.create(request, self._membership.local.address, self._name, request.timeout_s or default_s, now)
         payload = encode_serf(query)
         if request.only:
             self.queries.clock.witness(query.ltime)

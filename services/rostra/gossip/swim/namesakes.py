@@ -47,14 +47,14 @@ class _Watch(Struct):
     sequence: int
     rounds: int = 0
     responses: int = 0
-    answered_in: int = 0
-    holder_answers: int = 0
-    holder_answered_in: int = 0
+    last_response_round: int = 0
+    holder_responses: int = 0
+    holder_last_response_round: int = 0
     reported: Namesake | None = None
 
     @property
     def lives(self) -> bool:
-        return self.responses > 0 and self.rounds - self.answered_in < _SILENT_ROUNDS
+        return self.responses > 0 and self.rounds - self.last_response_round < _SILENT_ROUNDS
 
 
 class Namesakes:
@@ -100,12 +100,12 @@ class Namesakes:
             return False
         watch = self._watches[rival]
         if ack.sequence == watch.sequence:
-            watch.responses, watch.answered_in = watch.responses + 1, watch.rounds
+            watch.responses, watch.last_response_round = watch.responses + 1, watch.rounds
             self._membership.reconsider(rival, now)
             if rival in self._membership.claims and self._was_renamed(rival.name):
                 self._membership.grant(rival, now)
         else:
-            watch.holder_answers, watch.holder_answered_in = watch.holder_answers + 1, watch.rounds
+            watch.holder_responses, watch.holder_last_response_round = watch.holder_responses + 1, watch.rounds
         return True
 
     def on_ping(self, ping: Ping) -> bool:
@@ -141,7 +141,7 @@ class Namesakes:
         self._round_at = now + self._interval_s
         membership = self._membership
         for rival, watch in self._watches.items():
-            if watch.rounds - watch.answered_in >= 2 * _SILENT_ROUNDS or self._leaves_to_servers(rival, watch):
+            if watch.rounds - watch.last_response_round >= 2 * _SILENT_ROUNDS or self._leaves_to_servers(rival, watch):
                 membership.drop_claim(rival)
         self._relatives = {
             each for each in self._relatives if self._living(each.name) == each and self._is_relative(membership.nodes[each.name])
@@ -180,8 +180,10 @@ class Namesakes:
         is_own = rival.name == local.name or rival in self._relatives
         holder = self._living(local.name if is_own else rival.name)
         if not watch.lives:
-            watch.responses = watch.holder_answers = 0
-        holder_lives = is_own or (watch.holder_answers >= _SURE_ROUNDS and watch.rounds - watch.holder_answered_in < _SILENT_ROUNDS)
+            watch.responses = watch.holder_responses = 0
+        holder_lives = is_own or (
+            watch.holder_responses >= _SURE_ROUNDS and watch.rounds - watch.holder_last_response_round < _SILENT_ROUNDS
+        )
         found = Namesake(holder, rival, lasts=True) if holder and holder_lives and watch.responses >= _SURE_ROUNDS else None
         sends = [self._ping(rival, watch.sequence)]
         if holder is not None and not is_own:

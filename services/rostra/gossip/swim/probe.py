@@ -114,7 +114,7 @@ class Prober(Struct):
             if (target := self._next_target(now)) is not None:
                 outputs.append(self._begin(target, now))
             elif sum(not node.state.is_gone for node in self.membership.nodes.values()) == 1:
-                self.udp.answer()  # no member is left whose responses could be missed
+                self.udp.on_udp_response()  # no member is left whose responses could be missed
         return outputs
 
     def search(self, name: str, address: Address) -> Ping:
@@ -128,7 +128,7 @@ class Prober(Struct):
     def on_ack(self, message: Ack, now: float) -> Acked | Found | Send:
         """Completes the current probe or a search, or passes the ack on to the requester of an indirect ping. Rejects any other ack as late
         or replayed."""
-        self.udp.answer()
+        self.udp.on_udp_response()
         if (address := self._searches.pop(message.sequence, None)) is not None:
             return Found(address)
         if (relay := self._relays.pop(message.sequence, None)) is not None:
@@ -136,13 +136,13 @@ class Prober(Struct):
         if (current := self._round) is None or current.sequence != message.sequence:
             raise WireError(Reason.STALE, "ack")
         self._round, self.unanswered = None, 0
-        self.udp.answer(current.target.name)
+        self.udp.on_udp_response(current.target.name)
         self.awareness.adjust(-1)
         return Acked(current.target, message.payload, now - current.started_at)
 
     def on_nack(self, message: Nack) -> None:
         """Counts a helper that did not reach the probed member. Rejects any other nack: it is late or replayed."""
-        self.udp.answer()
+        self.udp.on_udp_response()
         if self._round is None or self._round.sequence != message.sequence:
             raise WireError(Reason.STALE, "nack")
         self._round.nacks = min(self._round.nacks + 1, self._round.expected_nacks)

@@ -54,7 +54,7 @@ class UdpEvidence:
         """Records that a datagram has arrived."""
         self._since_datagram = 0
 
-    def answer(self, member: str = "") -> None:
+    def on_udp_response(self, member: str = "") -> None:
         """Records an ack or a nack, however late: UDP works in both directions. ``member`` is the peer whose probe succeeded, if any."""
         self._since_response, self._last_target, self._has_several_targets = 0, "", False
         self._by_peer.pop(member, None)

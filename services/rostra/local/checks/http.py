@@ -49,7 +49,7 @@ class HttpCheck:
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
         self._dialer = dialer
         self._limit = output_max_size
-        self._asked_url = self._url
+        self._requested_url = self._url
         """The URL of the last request, which differs after a redirect."""
 
     async def run(self) -> Outcome:
@@ -67,7 +67,7 @@ class HttpCheck:
         except OSError as error:
             return self._failed(f"read: {reason(error)}")
         except ValueError as error:
-            why = error if self._failed_url == self._asked_url else "invalid URL"  # the error may quote a part of the password
+            why = error if self._failed_url == self._requested_url else "invalid URL"  # the error may quote a part of the password
             return critical(f'parse "{self._failed_url}": {why}')
         output = f"HTTP {self._method} {self._shown_url}: {response.status_line}"
         if not self._dialer.is_restricted:
@@ -77,9 +77,9 @@ class HttpCheck:
     @property
     def _failed_url(self) -> str:
         """The URL to show in an error. A redirect's URL is part of a response, which a check with an untrusted author must not quote."""
-        if self._dialer.is_restricted or self._asked_url == self._url:
+        if self._dialer.is_restricted or self._requested_url == self._url:
             return self._shown_url
-        return shown_url(self._asked_url).partition(";")[0][:MAX_SHOWN_URL]  # a session ID may follow a semicolon
+        return shown_url(self._requested_url).partition(";")[0][:MAX_SHOWN_URL]  # a session ID may follow a semicolon
 
     def _failed(self, why: str) -> Outcome:
         return critical(f'{self._method.capitalize()} "{self._failed_url}": {why}')
@@ -88,20 +88,20 @@ class HttpCheck:
         """Sends the request and follows redirects. ``response`` always has the last response, even if it is incomplete."""
         method, body = self._method, self._body
         for _ in range(MAX_REDIRECTS):
-            self._asked_url = url
-            await self._ask(method, url, body, response)
+            self._requested_url = url
+            await self._request(method, url, body, response)
             if not self._is_followed(response):
                 return response
             if "location" not in response.headers:
                 raise ExchangeError(f"{response.status} response missing Location header")
-            self._asked_url = response.headers["location"]
-            url = self._asked_url = urljoin(url, self._asked_url)
+            self._requested_url = response.headers["location"]
+            url = self._requested_url = urljoin(url, self._requested_url)
             if response.status not in (307, 308) and method != "HEAD":
                 method, body = "GET", b""
             response.head_done = False
         raise ExchangeError(f"stopped after {MAX_REDIRECTS} redirects")
 
-    async def _ask(self, method: str, url: str, body: bytes, response: Response) -> None:
+    async def _request(self, method: str, url: str, body: bytes, response: Response) -> None:
         parts = urlsplit(url)
         if parts.scheme not in PORTS:
             raise ExchangeError(f'unsupported protocol scheme "{parts.scheme}"')

@@ -17,7 +17,7 @@ from rostra.common.agent_api.rules import INTERVAL_MIN_S, MAX_OUTPUT_BYTES, kind
 from rostra.common.model.catalog import Check, HealthStatus
 from rostra.common.model.runners import NOT_RUN
 from rostra.common.model.topics import check_key
-from rostra.local.external.rules import asks_for_runner
+from rostra.local.external.rules import needs_runner
 from rostra.local.records import CheckState, after_run
 
 MAX_CHECKS: Final = 2000
@@ -102,7 +102,7 @@ class ExternalState:
 
     def set_node(self, node: str, checks: Iterable[Check], now: float) -> list[tuple[str, Check | None]]:
         """Replaces the checks of a node. Returns the checks to stop (None) and to start, in order."""
-        found = {check_key(node, check.check_id): check for check in checks if asks_for_runner(check.definition)}
+        found = {check_key(node, check.check_id): check for check in checks if needs_runner(check.definition)}
         runs: list[tuple[str, Check | None]] = []
         for key in self._of_node.pop(node, ()):
             old, new = self.checks[key].stored, found.get(key)

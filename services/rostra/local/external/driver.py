@@ -32,7 +32,7 @@ from rostra.local.checks.outcome import Outcome
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE
 from rostra.local.external.core import ExternalState
 from rostra.local.external.reporter import Reporter
-from rostra.local.external.rules import AllowList, asks_for_runner
+from rostra.local.external.rules import AllowList, needs_runner
 from rostra.local.external.share import ChangedNodes, Share
 from rostra.local.hurry import HurriedSchedule
 from rostra.local.runs import CheckRuns
@@ -185,7 +185,7 @@ class ExternalDriver:
         values = reading.views[0].values()
         node = next((each for each in values if isinstance(each, Node)), None)
         checks = [each for each in values if isinstance(each, Check)]
-        is_wanted = any(asks_for_runner(each.definition) for each in checks) and all(each.check_id != SERF_HEALTH for each in checks)
+        is_wanted = any(needs_runner(each.definition) for each in checks) and all(each.check_id != SERF_HEALTH for each in checks)
         self._hosts.pop(name, None)
         if node is not None and is_wanted and is_virtual(node):
             self._hosts[name] = {each.id.lower(): node.address or each.address for each in values if isinstance(each, Service)}

@@ -35,7 +35,7 @@ class AllowList:
         return any(address in each and each.prefixlen >= shortest for each in self._networks)
 
 
-def asks_for_runner(definition: CheckDefinition) -> bool:
+def needs_runner(definition: CheckDefinition) -> bool:
     """Whether an agent must run the check. False without a kind, and for a TTL: the application that registered such a check writes its
     status and output."""
     return any(kind.type != "ttl" for kind in kinds_of(definition))

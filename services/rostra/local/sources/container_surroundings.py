@@ -26,19 +26,19 @@ async def surroundings_of(container: Container, engine: DockerEngine) -> Surroun
     holder = container
     for _ in range(MAX_HOLDERS):
         if holder.holder_id:
-            found = await _ask(engine, f"/containers/{quote(holder.holder_id, safe='')}/json", Container)
+            found = await _get(engine, f"/containers/{quote(holder.holder_id, safe='')}/json", Container)
             if found is None or found.state.status not in ALIVE:
                 return Surroundings()
             holder = found
     image = details = None
     if container.holder_id and not container.config.exposed_ports:  # Podman reports none here
-        image = await _ask(engine, f"/images/{quote(container.image, safe=':')}/json", Image)
+        image = await _get(engine, f"/images/{quote(container.image, safe=':')}/json", Image)
     networks = holder.network_settings.networks or {}
     name = Routes(holder.config).network or Routes(container.config).network
     if name and name not in networks:  # Compose puts the project before the name, and labels often lack it
         name = f"{holder.project}_{name}"
     if name in networks:  # the list, because the inspection of a network has all its containers
-        listed = await _ask(engine, "/networks?filters=" + quote(msgspec.json.encode({"name": [name]})), list[NetworkDetails])
+        listed = await _get(engine, "/networks?filters=" + quote(msgspec.json.encode({"name": [name]})), list[NetworkDetails])
         details = next((each for each in listed or () if each.name == name), None)
     return Surroundings(
         holder=None if holder is container else holder,
@@ -48,7 +48,7 @@ async def surroundings_of(container: Container, engine: DockerEngine) -> Surroun
     )
 
 
-async def _ask(engine: DockerEngine, path: str, kind: type[Response]) -> Response | None:
+async def _get(engine: DockerEngine, path: str, kind: type[Response]) -> Response | None:
     """Returns the decoded response. Returns None if the object is gone, or if a proxy in front of the socket permits only requests about
     containers."""
     tail = Tail(MAX_BYTES)

@@ -80,7 +80,7 @@ class Watches(Part):
         while True:
             await self._wait_for_handler(plan)
             try:
-                index, document = await self._ask(plan, follower)
+                index, document = await self._query(plan, follower)
             except (OSError, ExchangeError, Unavailable, PermissionDenied) as error:
                 if isinstance(error, PermissionDenied):
                     troubles.report("watch_refused", f"Watch {_fields(plan)['watch']}: {error}.", source=plan)
@@ -100,7 +100,7 @@ class Watches(Part):
             if not (await asyncio.wait([handler], timeout=SLOW_S))[0]:
                 log.warning("watch handler still runs: its watch waits", extra=_fields(plan))
 
-    async def _ask(self, plan: Plan, follower: Follower) -> tuple[int, bytes]:
+    async def _query(self, plan: Plan, follower: Follower) -> tuple[int, bytes]:
         """Sends one blocking query. Returns its index and the input for the handler, which is empty if nothing has changed."""
         scope = {"dc": plan.datacenter, "stale": "true" * plan.stale, "index": follower.index}
         query = urlencode({**follower.query, **{name: value for name, value in scope.items() if value}}, doseq=True)

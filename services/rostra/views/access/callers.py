@@ -35,7 +35,7 @@ T = TypeVar("T")
 MAX_TOKENS: Final = 1024
 """Maximum number of tokens that are remembered while access control is off, unless reads are waiting with them. The oldest is forgotten
 first."""
-ASK_S: Final = 1.0
+LOOKUP_TIMEOUT_S: Final = 1.0
 """How long a token lookup waits once this process has had no server for longer than the RPC hold timeout. Then ``down_policy`` decides."""
 TOO_OLD: Final = "Permission denied: the server is of a version without access control"
 UNREACHABLE: Final = "no server answers, so the token cannot be checked"
@@ -289,13 +289,14 @@ class Callers:
 
     async def refresh(self, secret: str) -> None:
         """Waits until the cached permissions of a token reflect every acknowledged revocation. Call it before a change that only this
-        process authorizes. Without a confirmation, the policy ``DENY`` raises ``TokenUnchecked``, and the others return after ``ASK_S``."""
+        process authorizes. Without a confirmation, the policy ``DENY`` raises ``TokenUnchecked``, and the others return after
+        ``LOOKUP_TIMEOUT_S``."""
         is_strict = self._down_policy is DownPolicy.DENY
         if not self.is_on or secret in self._recovery or not (is_strict or self._tokens.upstream):
             return
         await self.permissions(secret)
         try:
-            await self._tokens.look_up(secret, is_fresh=True, patience_s=ASK_S, holds=is_strict)
+            await self._tokens.look_up(secret, is_fresh=True, patience_s=LOOKUP_TIMEOUT_S, holds=is_strict)
         except (Unavailable, Timeout):
             if is_strict:
                 raise TokenUnchecked from None
@@ -303,18 +304,18 @@ class Callers:
     async def _recovery_permissions(self, secret: str) -> TokenPermissions:
         """Returns the permissions of the recovery token, after a lookup in the catalog, which may know the same secret.
 
-        If a lookup gets no response, further requests skip it until this process has a server and ``ASK_S`` has passed.
+        If a lookup gets no response, further requests skip it until this process has a server and ``LOOKUP_TIMEOUT_S`` has passed.
         """
         alone = self._recovery[secret]
-        if alone.unanswered_ns and (not self._tokens.upstream or abs(self._clock_ns() - alone.unanswered_ns) < ASK_S * 1e9):
+        if alone.unanswered_ns and (not self._tokens.upstream or abs(self._clock_ns() - alone.unanswered_ns) < LOOKUP_TIMEOUT_S * 1e9):
             return alone
         try:
             if (permissions := await self._catalog_permissions(secret)) is not EVERYBODY:
                 return permissions
-            is_answered = False
+            has_response = False
         except (PermissionDenied, Unavailable, Timeout) as error:
-            is_answered = isinstance(error, UnknownToken)
-        alone.unanswered_ns = 0 if is_answered else self._clock_ns()
+            has_response = isinstance(error, UnknownToken)
+        alone.unanswered_ns = 0 if has_response else self._clock_ns()
         return alone if alone.is_current else await self.permissions(secret)
 
     async def _catalog_permissions(self, secret: str) -> TokenPermissions:
@@ -322,7 +323,9 @@ class Callers:
         while (found := self.permissions_now(secret)) is None:
             try:
                 is_fresh = self._down_policy is DownPolicy.DENY
-                grants = await self._tokens.look_up(secret, is_fresh=is_fresh, patience_s=ASK_S, holds=secret not in self._recovery)
+                grants = await self._tokens.look_up(
+                    secret, is_fresh=is_fresh, patience_s=LOOKUP_TIMEOUT_S, holds=secret not in self._recovery
+                )
             except BadRequest:  # a server that does not know how to watch tokens
                 raise PermissionDenied(TOO_OLD) from None
             except (Unavailable, Timeout):

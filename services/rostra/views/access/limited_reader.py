@@ -45,11 +45,11 @@ class LimitedReader:
         permissions = self._callers.permissions_now(self._secret())
         return None if permissions is None else self._reader.peek_node(permissions.see((topic,))[0])
 
-    def ask(self, topic: Topic, on_done: ReadCallback) -> bool:
+    def read_once(self, topic: Topic, on_done: ReadCallback) -> bool:
         permissions = self._callers.permissions_now(self._secret())
         if permissions is None:
             return False
-        return self._reader.ask(permissions.see((topic,))[0], lambda outcome: on_done(outcome if permissions.is_current else None))
+        return self._reader.read_once(permissions.see((topic,))[0], lambda outcome: on_done(outcome if permissions.is_current else None))
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """Reads with the token's permissions, and reads again if they have changed meanwhile."""

@@ -133,7 +133,7 @@ class TokenWatch:
         self._as_topics = False
         self._to_add: dict[int, str] = {}
         self._to_remove: list[int] = []
-        self._asked: dict[_Token, asyncio.Event] = {}
+        self._lookups: dict[_Token, asyncio.Event] = {}
         """The tokens that are being looked up. The event is set at each response."""
         self._removed_at = 0
         """The highest index at which a token was found to be gone."""
@@ -155,8 +155,8 @@ class TokenWatch:
         return self._driver.upstream
 
     @property
-    def is_asking(self) -> bool:
-        return bool(self._asked)
+    def has_lookups(self) -> bool:
+        return bool(self._lookups)
 
     def server_found(self) -> None:
         self._missed_at = None
@@ -173,7 +173,7 @@ class TokenWatch:
             token = self._begin(secret)
             try:
                 async with timeout_in_steps(self._timeout_steps(patience_s, self._hold_s if holds else patience_s)):
-                    await self._ask(token, is_fresh)
+                    await self._resolve(token, is_fresh)
             except TimeoutError:
                 raise self._driver.no_leader_error() from None
             finally:
@@ -239,7 +239,7 @@ class TokenWatch:
             else:
                 self._take_state(token, state, event.index)
             if token.askers:
-                self._asked[token].set()
+                self._lookups[token].set()
             elif token.error is None and not token.is_known:
                 self._remove(token)
         self._make_room()
@@ -282,13 +282,13 @@ class TokenWatch:
     def _begin(self, secret: str) -> _Token:
         token = self._tokens.get(secret)
         if token is None:
-            if len(self._asked) >= MAX_LOOKUPS:
+            if len(self._lookups) >= MAX_LOOKUPS:
                 raise Busy(f"{MAX_LOOKUPS} tokens are being looked up in this process")
             token = self._tokens[secret] = _Token(next(self._numbers), secret)
             self._bytes += TOKEN_BYTES + len(secret)
             self._watch(token)
         if not token.askers:
-            self._asked[token] = asyncio.Event()
+            self._lookups[token] = asyncio.Event()
         token.askers += 1
         self._driver.need()
         return token
@@ -296,7 +296,7 @@ class TokenWatch:
     def _end(self, token: _Token) -> None:
         token.askers -= 1
         if not token.askers:
-            del self._asked[token]
+            del self._lookups[token]
             if token.error is None and not token.is_known:
                 self._remove(token)
 
@@ -315,18 +315,18 @@ class TokenWatch:
             self._missed_at = now
         return self._missed_at is None or now < self._missed_at + self._hold_s
 
-    async def _ask(self, token: _Token, is_fresh: bool) -> None:
+    async def _resolve(self, token: _Token, is_fresh: bool) -> None:
         if not is_fresh:
-            await self._answer(token)
+            await self._wait_for_response(token)
         if is_fresh or not token.is_known:
             await self._confirm(token)
 
-    async def _answer(self, token: _Token) -> None:
+    async def _wait_for_response(self, token: _Token) -> None:
         """Waits until the current server has reported on the token. Raises the error that it reports."""
-        answered = self._asked[token]
+        responded = self._lookups[token]
         while token.error is None and not (self._stream and token.stream == self._stream):
-            answered.clear()
-            await answered.wait()
+            responded.clear()
+            await responded.wait()
         if token.error is not None:
             raise token.error
 
@@ -338,7 +338,7 @@ class TokenWatch:
             if token.error is None and self._stream and before == (token.number, token.stream) == (token.number, self._stream):
                 token.is_unconfirmed = False
                 return
-            await self._answer(token)
+            await self._wait_for_response(token)
 
     def _watch(self, token: _Token) -> None:
         self._numbered[token.number] = token
@@ -363,7 +363,7 @@ class TokenWatch:
     def _make_room(self) -> None:
         """Evicts the least recently used tokens until the limits are met. Tokens that are being looked up do not count, so that a flood of
         unknown tokens evicts no others."""
-        while (kept := len(self._tokens) - len(self._asked)) > MIN_TOKENS and (
-            self._bytes - len(self._asked) * TOKEN_BYTES > MAX_BYTES or (self._as_topics and kept > MAX_AS_TOPICS)
+        while (kept := len(self._tokens) - len(self._lookups)) > MIN_TOKENS and (
+            self._bytes - len(self._lookups) * TOKEN_BYTES > MAX_BYTES or (self._as_topics and kept > MAX_AS_TOPICS)
         ):
             self._remove(next(token for token in self._tokens.values() if not token.askers))

@@ -59,7 +59,7 @@ class Demand(Struct, frozen=True, kw_only=True):
     """No request has used the hub for a while."""
     waits: bool = False
     """A request or a background task waits for a server."""
-    asked_at: float = math.inf
+    barrier_sent_at: float = math.inf
     """When the pending read barrier was sent. While one is pending, the server reports more often."""
     oldest_at: float = math.inf
     """Since when the oldest barrier or write waits."""
@@ -152,7 +152,7 @@ class Failover:
             self._behind_at = now + grace_s
         return before != (self._behind_at, report.leader_address)
 
-    def answered(self, address: str, report: Contact) -> None:
+    def on_first_report(self, address: str, report: Contact) -> None:
         """Records the first report of an attempt."""
         attempt = self.attempts[address]
         attempt.is_fresh = report.known_leader and not report.hindrance and report.last_contact_ms < 1000 * self._limits.election_s
@@ -242,7 +242,7 @@ class Failover:
 
     def _next_suspicion(self, now: float, demand: Demand) -> tuple[float, Reason]:
         """Returns when the server becomes suspect unless it recovers, and why. Once the server is silent, that reason takes precedence."""
-        silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
+        silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.barrier_sent_at))
         silent_at += self._silence_s(demand) + self._spread_s(demand)
         behind_at = math.inf if self._behind_at is None else self._behind_at + self._spread_s(demand)
         late_at = max(demand.oldest_at, self.moved_at) + self._limits.election_s

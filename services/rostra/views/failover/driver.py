@@ -173,9 +173,9 @@ class FailoverDriver:
                 report = await self._watcher.first_report(stream)
                 if report.hindrance or not report.known_leader:
                     self.causes.note(address, NotServed(report.hindrance) if report.hindrance else NoLeader())
-                self.failover.answered(address, report)
+                self.failover.on_first_report(address, report)
                 if self._home is not None and upstream is self._home.upstream:
-                    self._home.has_answered, self._home.node = True, stream.server.name
+                    self._home.has_responded, self._home.node = True, stream.server.name
                 self.wake()
                 await chosen.wait()
                 async with self._one_at_a_time:

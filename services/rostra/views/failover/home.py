@@ -15,7 +15,7 @@ class Home:
 
     def __init__(self, upstream: Upstream) -> None:
         self.upstream = upstream
-        self.has_answered = False
+        self.has_responded = False
         """Whether the configured catalog has ever accepted this process."""
         self.node = ""
         """The node of the configured catalog, once it has responded."""

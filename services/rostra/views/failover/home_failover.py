@@ -30,8 +30,8 @@ class HomeFailover(Failover):
         self._needed_index = 0
         """The applied index of ``server`` when the last attempt to return home started. Home must have reached it."""
 
-    def answered(self, address: str, report: Contact) -> None:
-        super().answered(address, report)
+    def on_first_report(self, address: str, report: Contact) -> None:
+        super().on_first_report(address, report)
         is_return = self.state is State.STAYING and report.leader_address == self._report.leader_address
         if is_return and report.applied_index < self._needed_index:  # a restarted catalog knows the leader before it has loaded the log
             self.attempts[address].is_fresh = False

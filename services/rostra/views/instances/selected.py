@@ -33,7 +33,7 @@ from rostra.v1 import catalog_pb2
 from rostra.v1.common_pb2 import ReadMeta
 from rostra.views.view import View
 
-ASK_FOR_PARTS: Final = 'set "in_parts", and join the messages until "more" is unset'
+IN_PARTS_ADVICE: Final = 'set "in_parts", and join the messages until "more" is unset'
 RECENT_LISTS: Final = 4
 """How many lists a view keeps for repeated reads while no call uses them."""
 SHORT_REQUEST_BYTES: Final = 512
@@ -145,7 +145,7 @@ class InstanceList:
             parts: list[Sequence[bytes]] = []
             start = 0
             while not parts or start < len(self._fragments):
-                parts.append(self._fill(_Part(paged=in_parts, advice=ASK_FOR_PARTS), start))
+                parts.append(self._fill(_Part(paged=in_parts, advice=IN_PARTS_ADVICE), start))
                 start += len(parts[-1])
             self._parts[in_parts] = parts
         return self._parts[in_parts]

@@ -32,9 +32,9 @@ class NodeNames:
         self._subscriptions = subscriptions
         self._population = population
         self._idle_s = idle_s
-        self._asked_at: dict[str, float] = {}
+        self._looked_up_at: dict[str, float] = {}
         """The recent names that were looked up without a list."""
-        self._answered: dict[TopicSubscription, set[str]] = {}
+        self._served_names: dict[TopicSubscription, set[str]] = {}
         """The pinned lists, with the existing names that each has served."""
 
     def list_for(self, node: Topic, now: float) -> TopicSubscription | None:
@@ -50,37 +50,37 @@ class NodeNames:
             return None
         if entry is None:  # only a current list proves that a name does not exist
             return None if nodes.live_at is None or self._subscriptions.history.awaited else nodes
-        if nodes not in self._answered:
-            self._answered[nodes] = set()
+        if nodes not in self._served_names:
+            self._served_names[nodes] = set()
             nodes.pins += 1
-        self._answered[nodes].add(entry.key)
+        self._served_names[nodes].add(entry.key)
         return nodes
 
     def _count(self, topic: Topic, name: str, now: float) -> None:
-        self._asked_at[name] = now
-        if len(self._asked_at) >= MIN_NAMES and len(self._asked_at) * NODES_PER_NAME >= self._population():
-            self._asked_at.clear()
+        self._looked_up_at[name] = now
+        if len(self._looked_up_at) >= MIN_NAMES and len(self._looked_up_at) * NODES_PER_NAME >= self._population():
+            self._looked_up_at.clear()
             with suppress(Busy):  # without room for the list, each name is still requested separately
                 self._subscriptions.get_or_add(topic, now)
 
     def due(self, now: float) -> list[Topic]:
         """Returns the next nodes to fetch, because their list is idle or was refused. Call ``fetched`` for each."""
-        for nodes, names in self._answered.items():
+        for nodes, names in self._served_names.items():
             if names and (now - nodes.last_used >= self._idle_s or not self._subscriptions.holds(nodes)):
                 return [Topic(TopicKind.NODE, name, nodes.topic.visible_set) for name in islice(names, BATCH)]
         return []
 
     def fetched(self, node: Topic) -> None:
         """Notes that a node no longer depends on its list."""
-        for nodes, names in self._answered.items():
+        for nodes, names in self._served_names.items():
             if nodes.topic.visible_set == node.visible_set:
                 names.discard(node.name)
 
     def sweep(self, now: float) -> None:
         """Forgets old lookups and removed nodes, and unpins the lists that no name depends on."""
-        self._asked_at = {name: at for name, at in self._asked_at.items() if now - at < self._idle_s}
-        for nodes, names in tuple(self._answered.items()):
+        self._looked_up_at = {name: at for name, at in self._looked_up_at.items() if now - at < self._idle_s}
+        for nodes, names in tuple(self._served_names.items()):
             names.difference_update([name for name in names if name not in nodes.view])
             if not names:
-                del self._answered[nodes]
+                del self._served_names[nodes]
                 nodes.pins -= 1

@@ -26,7 +26,7 @@ LATE_S: Final = 0.125
 class OneShotRead(Struct, eq=False):
     """One pending one-shot read."""
 
-    asked: TopicSubscription
+    subscription: TopicSubscription
     """The hub's record of the topic. The read pins it, so that it is not released."""
     consistency: Consistency
     barrier: Barrier | None
@@ -62,10 +62,10 @@ class OneShotReads:
         self.is_stopped = False
 
     def add(self, read: OneShotRead) -> None:
-        coming = self._driver.coming(read.asked)
-        read.asked.pins += 1
+        coming = self._driver.coming(read.subscription)
+        read.subscription.pins += 1
         self._waiting[coming] = read
-        coming.add_done_callback(self._answered)
+        coming.add_done_callback(self._on_response)
         if self._timer is None:
             self._timer = coming.get_loop().call_later(LATE_S, self._hand_over_late)
 
@@ -75,7 +75,7 @@ class OneShotReads:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _answered(self, coming: asyncio.Future[None]) -> None:
+    def _on_response(self, coming: asyncio.Future[None]) -> None:
         read = self._waiting.pop(coming)
         try:
             coming.result()
@@ -93,7 +93,7 @@ class OneShotReads:
         latest = loop.time() - LATE_S
         for coming in [each for each, read in self._waiting.items() if read.began <= latest and not each.done()]:
             read = self._waiting.pop(coming)
-            self._driver.forget_coming(read.asked, coming)
+            self._driver.forget_coming(read.subscription, coming)
             self._hand_over(read)
         self._timer = loop.call_later(LATE_S, self._hand_over_late) if self._waiting else None
 
@@ -112,6 +112,6 @@ class OneShotReads:
             self._end(read, outcome)
 
     def _end(self, read: OneShotRead, outcome: Reading | RostraError | None) -> None:
-        read.asked.pins -= 1
-        self._driver.subscriptions.give_up(read.asked)
+        read.subscription.pins -= 1
+        self._driver.subscriptions.give_up(read.subscription)
         read.on_done(outcome)

@@ -55,10 +55,10 @@ class _Group(Struct, eq=False):
 
 
 class WaitingReaders:
-    """All waiting readers of a hub. ``asked_at`` returns the time at which the barrier in flight was sent; None if there is none."""
+    """All waiting readers of a hub. ``barrier_sent_at`` returns the time at which the barrier in flight was sent; None if there is none."""
 
-    def __init__(self, find_views: FindViews, asked_at: Callable[[], float | None]) -> None:
-        self._asked_at = asked_at
+    def __init__(self, find_views: FindViews, barrier_sent_at: Callable[[], float | None]) -> None:
+        self._barrier_sent_at = barrier_sent_at
         self._wakes = TurnLimit(WAKES)
         self._woken_at = deque([-math.inf] * WAKES, maxlen=WAKES)
         self._find_views = find_views
@@ -141,8 +141,8 @@ class WaitingReaders:
     def _check(self) -> None:
         """Checks the readers of the queued groups for one time slice, and schedules itself again if any remain."""
         loop, time_slice = asyncio.get_running_loop(), TimeSlice()
-        now, asked_at = loop.time(), self._asked_at()
-        if asked_at is not None and asked_at + BEHIND_S <= now < self._woken_at[0] + BEHIND_PERIOD_S:
+        now, barrier_sent_at = loop.time(), self._barrier_sent_at()
+        if barrier_sent_at is not None and barrier_sent_at + BEHIND_S <= now < self._woken_at[0] + BEHIND_PERIOD_S:
             loop.call_later(BEHIND_S / 10, self._check)
             return
         while self._due and self._wakes.left:

@@ -213,7 +213,7 @@ class WatchDriver:
         return None if self._hint is None else self._hint.mark(read_scope(self.subscriptions.cluster_id, self._contact.consensus_process))
 
     @property
-    def answers_fresh(self) -> bool:
+    def supports_fresh_one_shot_reads(self) -> bool:
         """Whether a one-shot read can be fresh without a separate barrier. That needs a healthy server: only barriers wait for a leader,
         and detect a log that was rolled back."""
         if not self.subscriptions.fresh_responses or self._stream is None or self.subscriptions.history.awaited:
@@ -245,7 +245,7 @@ class WatchDriver:
         if stream.position.index < progress.position.index:
             stream.position = progress.position
             self.subscriptions.history.reached(stream.position)
-        self._answered(BarrierResponse(UNASKED, progress.index))
+        self._on_barrier_response(BarrierResponse(UNASKED, progress.index))
 
     async def live(self, subscription: TopicSubscription) -> None:
         """Waits until a topic is live, or its one-shot read has a response. Raises the server's error if the server refuses the topic. The
@@ -307,8 +307,8 @@ class WatchDriver:
 
     def demand(self, now: float) -> Demand:
         """Returns the hub's current load, for each step of the failover. Also updates the metrics, and probes a server that is quiet."""
-        depth, asked_at, deadline = self.barriers.depth, self.barriers.asked_at, self.barriers.deadline
-        waits = bool(depth or self._coming or len(self.writes) or self.tokens.is_asking)
+        depth, barrier_sent_at, deadline = self.barriers.depth, self.barriers.in_flight_since, self.barriers.deadline
+        waits = bool(depth or self._coming or len(self.writes) or self.tokens.has_lookups)
         self.activity.tick(now, is_busy=waits)
         self._waiting_at = min(self._waiting_at, self.writes.oldest_at, now) if waits else math.inf
         if now - max(self._waiting_at, self._failover.heard_at) > self._limits.timeout_s / 4 and not (depth or self.activity.is_idle):
@@ -319,13 +319,13 @@ class WatchDriver:
             tally.show()
         oldest_at = self.writes.oldest_at
         if not self.subscriptions.lists_live:  # barriers are not sent yet, but the server is sending
-            asked_at = self._failover.moved_at if depth else None
+            barrier_sent_at = self._failover.moved_at if depth else None
         elif deadline is not None:
             oldest_at = min(oldest_at, deadline - self._hold_s)
         return Demand(
             is_idle=self.activity.is_idle,
             waits=waits,
-            asked_at=math.inf if asked_at is None else asked_at,
+            barrier_sent_at=math.inf if barrier_sent_at is None else barrier_sent_at,
             oldest_at=oldest_at,
             may_choose=len(self.subscriptions) <= self._limits.max_topics,
         )
@@ -422,7 +422,7 @@ class WatchDriver:
                 if barrier.consistency is Consistency.DEFAULT:
                     self._sent_mark = self.read_hint()
                 if not self.tokens.renewing and (index := stream.reach(barrier.consistency)):
-                    self._answered(BarrierResponse(barrier.number, index, None))
+                    self._on_barrier_response(BarrierResponse(barrier.number, index, None))
                 else:
                     requests.append(barrier)
                 self._to_send.set()  # the other consistency may be due too
@@ -493,7 +493,7 @@ class WatchDriver:
             case Delta():
                 self._came_live(self.subscriptions.delta(event))
             case BarrierResponse():
-                self._answered(event)
+                self._on_barrier_response(event)
             case SnapshotPart():
                 if event.receipt:
                     self._receipts.append(Receipt(event.receipt))
@@ -547,7 +547,7 @@ class WatchDriver:
         for coming in self._coming.pop(subscription, ()):
             _refuse(coming, error)
 
-    def _answered(self, response: BarrierResponse) -> None:
+    def _on_barrier_response(self, response: BarrierResponse) -> None:
         if response.error is not None:
             delay_s = self.barriers.failed(response.number, self._loop.time())
             self._loop.call_later(delay_s + 0.001, self._to_send.set)  # a timer may be early by the clock's resolution
@@ -564,7 +564,7 @@ class WatchDriver:
             barrier, futures = reached
             if barrier.consistency is Consistency.DEFAULT:
                 self._reusable = None if self._sent_mark is None else (self._sent_mark, barrier)
-            self._returning.answered(waiting - self.barriers.depth)
+            self._returning.note_completed(waiting - self.barriers.depth)
             self.driver.causes.clear()
             self._loading = None
             for future in futures:

@@ -159,7 +159,7 @@ class WriteDriver:
         while True:
             refused: RostraError | None = None
             results = await stream.receive()
-            self._returning.answered(len(results))
+            self._returning.note_completed(len(results))
             if results:
                 self._writes.time_round_trip(results[-1], asyncio.get_running_loop().time())
             if self._writes.should_wait:

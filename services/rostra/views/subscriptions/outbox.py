@@ -64,7 +64,7 @@ class Outbox:
             return self._subscribe(subscription)
         return None
 
-    def answered(self, subscription: TopicSubscription) -> None:
+    def on_response(self, subscription: TopicSubscription) -> None:
         """Frees the subscription's slot among those in flight."""
         self.passed += bool(self._keys) and subscription in self._coming
         self._coming.discard(subscription)

@@ -29,8 +29,6 @@ class TopicSubscription:
 
     __slots__ = (
         "__weakref__",
-        "answered_as",
-        "answered_at",
         "changed_index",
         "confirmed_in",
         "consistency",
@@ -54,6 +52,8 @@ class TopicSubscription:
         "refusal",
         "refused",
         "reloads_at",
+        "response_consistency",
+        "response_seq",
         "resumes_to",
         "subscribed_at",
         "token",
@@ -84,11 +84,11 @@ class TopicSubscription:
         """Whether the current request is a one-shot read."""
         self.one_shot_count = 0
         """The number of recent one-shot reads. After a few, the topic is subscribed."""
-        self.answered_at = 0
+        self.response_seq = 0
         """The sequence number of the last one-shot request that got a response."""
         self.consistency = Consistency.STALE
         """The consistency that the pending one-shot read demands."""
-        self.answered_as = Consistency.STALE
+        self.response_consistency = Consistency.STALE
         """The consistency that the last one-shot response proved."""
         self.mark = 0
         """Identifies the cached response in the messages of the stream."""
@@ -152,7 +152,7 @@ class TopicSubscription:
 
     def outdate(self) -> None:
         """Makes the view unreadable until its next snapshot."""
-        self.loaded, self.kept_at, self.answered_at = False, None, 0
+        self.loaded, self.kept_at, self.response_seq = False, None, 0
         self.confirmed_in = self.changed_index = 0
 
 

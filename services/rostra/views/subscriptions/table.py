@@ -28,7 +28,7 @@ from rostra.common.role_clients.messages import ALL_MARKS, Delta, Ended, KeptNot
 from rostra.errors import Busy, PermissionDenied, Resync, UnknownToken
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
-from rostra.views.one_shot_view import OneShotView, answer_size
+from rostra.views.one_shot_view import OneShotView, estimate_response_size
 from rostra.views.reader import InProcessTopics
 from rostra.views.subscriptions.confirmations import Confirmations
 from rostra.views.subscriptions.kept import MAX_MISSING, Kept
@@ -119,7 +119,7 @@ class Subscriptions:
         found.last_used = now
         return found
 
-    def ask(self, topic: Topic, now: float, consistency: Consistency = Consistency.STALE) -> TopicSubscription:
+    def request_once(self, topic: Topic, now: float, consistency: Consistency = Consistency.STALE) -> TopicSubscription:
         """Requests a one-shot read of a service or node, or subscribes to it if it was read often enough.
 
         A request that has already been sent is repeated, because its response may be older than this call. If reads of different
@@ -185,7 +185,7 @@ class Subscriptions:
             return None
         self.history.reached(catalog.position)
         if found is None:
-            response = OneShotView(topic, self.history.name, content.index, content.entries, answer_size(content.entries))
+            response = OneShotView(topic, self.history.name, content.index, content.entries, estimate_response_size(content.entries))
             found = TopicSubscription(topic, now, response)
         else:
             self._kept.take(topic)
@@ -319,7 +319,7 @@ class Subscriptions:
         subscription = self._numbers.get(part.subscription)
         if subscription is None:
             return None
-        self._outbox.answered(subscription)
+        self._outbox.on_response(subscription)
         if subscription.live_at is not None:
             subscription.changed_index = part.index
             if self._is_unread(subscription):
@@ -353,10 +353,10 @@ class Subscriptions:
         return None if part.more or not subscription.number else self._load(subscription, part)
 
     def _first_response(self, subscription: TopicSubscription, part: SnapshotPart, entries: tuple[Entry, ...]) -> TopicSubscription | None:
-        size = answer_size(entries, part.packed_bytes) if part.packed_bytes else sum(map(weight, entries))
+        size = estimate_response_size(entries, part.packed_bytes) if part.packed_bytes else sum(map(weight, entries))
         subscription.view = OneShotView(subscription.topic, self.history.name, part.index, entries, size)
         subscription.view.hides = part.hides
-        return self._answered(subscription, part.index, is_fresh=part.fresh)
+        return self._complete_one_shot(subscription, part.index, is_fresh=part.fresh)
 
     def _load(self, subscription: TopicSubscription, last: SnapshotPart) -> TopicSubscription | None:
         """Loads a complete snapshot into the view. If ``last.like`` is set, the server has referred to an identical subscription instead of
@@ -382,7 +382,7 @@ class Subscriptions:
         else:
             view.load_from(example.view)
         if last.once:
-            return self._answered(subscription, index, is_fresh=last.fresh)
+            return self._complete_one_shot(subscription, index, is_fresh=last.fresh)
         subscription.kept_at = None
         self.changes += 1
         return self._live(subscription)
@@ -425,9 +425,9 @@ class Subscriptions:
             return None
         if not subscription.offered or subscription.parts is not None:
             raise Resync(f"{subscription.topic} was resumed where that was not asked")
-        self._outbox.answered(subscription)
+        self._outbox.on_response(subscription)
         if resumed.once:
-            return self._answered(subscription, resumed.index, is_fresh=resumed.fresh)
+            return self._complete_one_shot(subscription, resumed.index, is_fresh=resumed.fresh)
         subscription.resumes_to = resumed.index
         return self._caught_up(subscription)
 
@@ -444,7 +444,7 @@ class Subscriptions:
             return None
         if isinstance(ended.error, Busy):
             self._room.note_refusal(subscription.topic, ended.error, self.clock())
-        self._outbox.answered(subscription)
+        self._outbox.on_response(subscription)
         self._lists.discard(subscription)
         del self._numbers[subscription.number], self._topics[subscription.topic]
         self.changes += 1
@@ -562,7 +562,7 @@ class Subscriptions:
         self._lists.discard(subscription)
         return subscription
 
-    def _answered(self, subscription: TopicSubscription, index: int, *, is_fresh: bool) -> TopicSubscription | None:
+    def _complete_one_shot(self, subscription: TopicSubscription, index: int, *, is_fresh: bool) -> TopicSubscription | None:
         """Completes a one-shot read, and caches its view. ``index`` is the index of the response. Returns None if the read must be sent
         again."""
         if not subscription.is_one_shot:
@@ -572,8 +572,8 @@ class Subscriptions:
             return None
         del self._numbers[subscription.number], self._topics[subscription.topic]
         if not subscription.is_early:
-            subscription.answered_at, subscription.kept_at = subscription.subscribed_at, subscription.last_used
-            subscription.answered_as = subscription.consistency if is_fresh else Consistency.STALE
+            subscription.response_seq, subscription.kept_at = subscription.subscribed_at, subscription.last_used
+            subscription.response_consistency = subscription.consistency if is_fresh else Consistency.STALE
         elif index == subscription.view.index:
             subscription.kept_at = subscription.last_used
         subscription.forget_stream()

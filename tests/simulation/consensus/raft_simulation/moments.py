@@ -92,7 +92,7 @@ class BadMoments:
         """A core tells of something. What it sends in the same turn has not left yet."""
         if isinstance(event, events.LeaderLost) and self._comes(self._chances.deposed):
             servers = self._world.servers.values()
-            self._world.cut_off({each.name for each in servers if each.core.answers_by_grant(each.clock)}, in_flight=True)
+            self._world.cut_off({each.name for each in servers if each.core.has_read_grant(each.clock)}, in_flight=True)
             for tenths in range(1, 10):
                 self._world.at(tenths / 10, self._world._write)
         if server.core.role is not Role.LEADER:

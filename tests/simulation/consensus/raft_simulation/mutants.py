@@ -249,8 +249,8 @@ class _AnyOrder(HeldGrant):
 class KeepsGrantsOverTransfer(Core):
     """Asks another server to stand while followers have read grants."""
 
-    def _ask_target_to_stand(self, now: float) -> None:
-        super()._ask_target_to_stand(math.inf)
+    def _send_timeout_now(self, now: float) -> None:
+        super()._send_timeout_now(math.inf)
 
 
 class ForgetsItsGrants(StandsAtOnce):

@@ -613,7 +613,7 @@ class World:
         lease = self.profile.lease_reads and self.rng.random() < 0.7
         mode = ReadMode.LEASE if lease else ReadMode.QUORUM
         self._reads += 1
-        how = f"{mode.value} granted" if mode is ReadMode.LEASE and server.core.answers_by_grant(server.clock) else mode.value
+        how = f"{mode.value} granted" if mode is ReadMode.LEASE and server.core.has_read_grant(server.clock) else mode.value
         server.reads[self._reads] = (self.now, how)
         server.core.read_index(self._reads, mode, server.clock)
         self.pump(server)

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from rostra.agent.admission import port
-from rostra.agent.admission.exchange import AdmissionResponse, Renew, Request, ask
+from rostra.agent.admission.exchange import AdmissionResponse, Renew, Request, send_request
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.office import Office
 from rostra.agent.tls.authority import KeyPair
@@ -49,10 +49,12 @@ class Server:
 
     async def _answer(self, request: Request, host: str) -> AdmissionResponse:
         self.requests.append(request)
-        return AdmissionResponse(authority=self.shown) if self.shown else await self._office.answer(request, host)
+        return AdmissionResponse(authority=self.shown) if self.shown else await self._office.handle(request, host)
 
     async def renew(self, **fields: Any) -> AdmissionResponse:
-        return await ask(self.address, self.trust, NAMES.server, replace(Renew("n", self.keys.public_key().decode(), ""), **fields))
+        return await send_request(
+            self.address, self.trust, NAMES.server, replace(Renew("n", self.keys.public_key().decode(), ""), **fields)
+        )
 
     def pose_with(self, pair: KeyPair) -> None:
         self.keys.directory.certificate.write_bytes(pair.certificate)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from rostra.agent.admission.entry import enter, new_cluster_secrets
 from rostra.agent.admission.environment import Environment
-from rostra.agent.admission.exchange import ask
+from rostra.agent.admission.exchange import send_request
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.office import Office
@@ -50,7 +50,7 @@ class Node:
         self.name = name
         self.data = site.directory / name
         self.ahead = timedelta()
-        self.ask = ask
+        self.ask = send_request
         self.gossip_keys: tuple[bytes, ...] = ()
         self._flags = [f"-node={name}", "-bind=127.0.0.1", f"-data-dir={self.data}", f"-admission-port={site.port}"]
 
@@ -127,7 +127,7 @@ async def site_in(directory: Path, file: ClusterFile) -> AsyncIterator[Site]:
     access = world.role.driver.state.store.access
     await world.until(lambda: access.cluster_secrets and (record := access.member(server.name)) and record.membership)
     tls = server_context(server.own, protocols=(), ask_clients=False)
-    port = AdmissionPort("127.0.0.1", site.port, tls, Office(world.role, server.keys, NAMES).answer)
+    port = AdmissionPort("127.0.0.1", site.port, tls, Office(world.role, server.keys, NAMES).handle)
     await port.start()
     running = asyncio.create_task(port.run())
     try:

@@ -73,24 +73,24 @@ async def test_an_invitation_outlives_its_authority_and_its_addresses(server: Se
     dead = (f"127.0.0.2:{server.number}",)
     joining_node = server.joining_node("-retry-join=127.0.0.1", addresses=dead, fingerprint=fingerprint_of(authority))
     assert await joining_node.finds_cluster()
-    assert await joining_node.ask_once(REQUEST) == ADMITTED
+    assert await joining_node.try_once(REQUEST) == ADMITTED
 
 
 async def test_a_server_that_awaits_its_first_tokens_is_no_cluster_and_is_not_asked(server: Server) -> None:
     server.shown = replace(server.shown, is_new=True)
     assert not await server.joining_node().finds_cluster()
-    assert (await server.joining_node().ask_once(REQUEST), server.admits) == (None, [])
+    assert (await server.joining_node().try_once(REQUEST), server.admits) == (None, [])
 
 
 @pytest.mark.ci
 async def test_it_waits_unless_the_refusal_is_final(server: Server) -> None:
     server.decision = AdmissionResponse(error="a living node has the name")
-    assert await server.joining_node().ask_once(REQUEST) is None
+    assert await server.joining_node().try_once(REQUEST) is None
     with pytest.raises(RostraError, match="the invitation expired on 1970"):
-        await server.joining_node(expires_s=1).ask_once(REQUEST)
+        await server.joining_node(expires_s=1).try_once(REQUEST)
     server.decision = AdmissionResponse(error="revoked", is_final=True)
     with pytest.raises(RostraError, match="revoked"):
-        await server.joining_node().ask_once(REQUEST)
+        await server.joining_node().try_once(REQUEST)
 
 
 @pytest.mark.ci
@@ -98,10 +98,10 @@ async def test_another_cluster_ends_the_search_only_if_nothing_else_is_left(serv
     other = {"fingerprint": bytes(32)}
     with pytest.raises(RostraError, match="a server of another cluster"):
         await server.joining_node(**other).finds_cluster()
-    assert await server.joining_node("-retry-join=127.0.0.1", **other).ask_once(REQUEST) is None
+    assert await server.joining_node("-retry-join=127.0.0.1", **other).try_once(REQUEST) is None
     assert (
-        await server.joining_node(addresses=(f"127.0.0.1:{server.number}", f"127.0.0.2:{server.number}"), **other).ask_once(REQUEST) is None
+        await server.joining_node(addresses=(f"127.0.0.1:{server.number}", f"127.0.0.2:{server.number}"), **other).try_once(REQUEST) is None
     )
     with pytest.raises(RostraError, match="a server of another cluster"):
-        await server.joining_node(**other).ask_once(REQUEST)
+        await server.joining_node(**other).try_once(REQUEST)
     assert server.admits == []

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.exchange import ask
+from rostra.agent.admission.exchange import send_request
 from rostra.common.model.admission import BEGUN_ANEW
 from rostra.errors import PermissionDenied, Unavailable
 from tests.support.waiting import until
@@ -31,7 +31,7 @@ async def fail(client, error):
 
     client.ask = failing
     await client.reporter.report()
-    client.ask = ask
+    client.ask = send_request
 
 
 async def test_it_joins_the_servers_that_respond_although_the_gossip_key_is_the_same(client):
@@ -56,7 +56,7 @@ async def test_the_silent_addresses_of_lost_machines_delay_no_other(client):
     async def silent_at_former_addresses(address, *arguments):
         if address.endswith(":1"):
             await asyncio.Event().wait()
-        return await ask(address, *arguments)
+        return await send_request(address, *arguments)
 
     client.ask = silent_at_former_addresses
     report = asyncio.create_task(client.reporter.report())

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from rostra.agent.admission import renewal, reporter
 from rostra.agent.admission.entry import new_cluster_secrets
-from rostra.agent.admission.exchange import Admit, Renew, ask
+from rostra.agent.admission.exchange import Admit, Renew, send_request
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.joining_node import LateAdmission
 from rostra.agent.admission.keys import with_new_authority
@@ -71,7 +71,7 @@ async def test_a_report_needs_the_private_key_of_the_node_besides_its_token(site
     client, other = await site.client("web"), make_key()
     await client.reporter.report()
     report = Renew("web", client.keys.public_key().decode(), client.keys.directory.read_credentials().token, epoch=1)
-    send = partial(ask, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
+    send = partial(send_request, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
     for request in (report, partial(signed, report, other), partial(signed, replace(report, key=public_part(other).decode()), other)):
         with pytest.raises(PermissionDenied, match="another private key"):
             await send(request)
@@ -103,7 +103,7 @@ async def test_the_token_of_a_living_node_admits_no_other_key(site):
     async def admit(flag, key):
         secret = read_invitation(flag.removeprefix("-invite=")).secret
         request = partial(signed, Admit(secret, 0, "second", public_part(key).decode(), node.keys.directory.read_credentials().token), key)
-        return await ask(f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server, request)
+        return await send_request(f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server, request)
 
     node_in_gossip = member("second", server=True, address="127.0.0.1")
     site.world.gossip.change(node_in_gossip)

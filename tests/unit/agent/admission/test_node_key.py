@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from rostra.agent.admission import reporter
 from rostra.agent.admission.entry import enter
-from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.exchange import Renew, send_request
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.siblings import Siblings
@@ -160,7 +160,7 @@ async def test_a_process_that_gossip_does_not_answer_goes_on_reporting(site):
 async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record_in_the_log(site):
     await site.server.reporter.report()
     own, other = site.server.keys.directory.key.read_bytes(), make_key()
-    send = partial(ask, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
+    send = partial(send_request, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
 
     def report(shown, signing):
         return send(partial(signed, Renew("unknown", public_part(shown).decode(), "", epoch=0, quiet=True), signing))

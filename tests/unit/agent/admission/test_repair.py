@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from rostra.agent.admission import repair, reporter
 from rostra.agent.admission.entry import enter, new_cluster_secrets
-from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.exchange import Renew, send_request
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.catalog.admission import admissions
@@ -118,7 +118,7 @@ async def test_a_client_waits_for_a_server_and_names_the_file(site, caplog):
     try:
         await until(lambda: "no server has sent a new one" in caplog.text)
         assert files_of(caplog, "no server has sent") == [str(client.keys.directory.certificate)]
-        client.ask = ask
+        client.ask = send_request
         await starting
     finally:
         await stop(starting)
@@ -131,7 +131,7 @@ async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_n
     credentials = directory.read_credentials()
     directory.write_credentials(replace(credentials, authorities=(*new_cluster_secrets("consul.").fingerprints, credentials.fingerprint)))
     directory.authority.write_bytes(b"")
-    client.ask = lambda *arguments: sent.append(arguments[-1]) or ask(*arguments)
+    client.ask = lambda *arguments: sent.append(arguments[-1]) or send_request(*arguments)
     starting = asyncio.create_task(client.start())
     await until(lambda: "no server has sent a new one" in caplog.text)
     await stop(starting)

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec.structs import replace
 
-from rostra.agent.admission.exchange import Admit, Renew, ask
+from rostra.agent.admission.exchange import Admit, Renew, send_request
 from rostra.agent.admission.proof import signed
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
@@ -40,7 +40,7 @@ async def invite(site, **terms):
 
 
 async def send(site, request):
-    return await ask(f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server, request)
+    return await send_request(f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server, request)
 
 
 def record(site, name):
@@ -83,7 +83,7 @@ async def test_a_node_whose_response_was_lost_finishes_with_its_used_invitation(
     invitation, node, is_lost = await invite(site, for_servers=True), site.node("second"), asyncio.Event()
 
     async def losing(*arguments):
-        if (response := await ask(*arguments)).heritage:
+        if (response := await send_request(*arguments)).heritage:
             is_lost.set()
             await asyncio.Event().wait()
         return response
@@ -92,7 +92,7 @@ async def test_a_node_whose_response_was_lost_finishes_with_its_used_invitation(
     first_start = asyncio.create_task(node.start(f"-invite={invitation.text}"))
     await is_lost.wait()
     await stop(first_start)
-    node.ask = ask
+    node.ask = send_request
     await node.start(f"-invite={invitation.text}")
     assert node.keys.heritage().authority_key == site.secrets.authority_key
 

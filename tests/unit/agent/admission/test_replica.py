@@ -8,7 +8,7 @@ import pytest
 
 from rostra.agent.admission.entry import enter
 from rostra.agent.admission.environment import Environment
-from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.exchange import Renew, send_request
 from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import admission_addresses
@@ -29,7 +29,7 @@ async def test_neither_the_admission_nor_a_report_gives_a_gossip_key(tmp_path):
     responses = []
 
     async def asking(*arguments):
-        responses.append(await ask(*arguments))
+        responses.append(await send_request(*arguments))
         return responses[-1]
 
     async with site_in(tmp_path, new_file()) as site:

@@ -14,7 +14,7 @@ def rested(members: int = 3, seed: int = 1) -> ReportTimes:
     times = ReportTimes(random.Random(seed))
     times.members = members
     assert times.is_due(0, has_need=False, has_news=False), "a node reports when it starts"
-    times.answered(0, has_learned=False)
+    times.on_success(0, has_learned=False)
     return times
 
 
@@ -26,7 +26,7 @@ def reports(times: ReportTimes, until_s: int, *, has_need: bool = False, has_new
             if fails:
                 times.failed(now)
             else:
-                times.answered(now, has_learned=False)
+                times.on_success(now, has_learned=False)
     return found
 
 
@@ -36,7 +36,7 @@ def test_an_idle_node_does_not_report() -> None:
 
 def test_new_secrets_are_confirmed_at_once() -> None:
     times = rested()
-    times.answered(5, has_learned=True)
+    times.on_success(5, has_learned=True)
     assert times.is_due(5, has_need=False, has_news=False)
 
 
@@ -69,7 +69,7 @@ def test_a_node_that_has_lost_most_servers_reports_until_one_answers_and_then_re
     assert reports(times, 100) == []
     times.see_servers(living=1, failed=2, now=0)
     assert reports(times, 300, fails=True)[-1] > 280
-    times.answered(300, has_learned=False)
+    times.on_success(300, has_learned=False)
     times.see_servers(living=1, failed=2, now=0)
     assert not times.is_due(1000, has_need=False, has_news=False)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.admission import referral
-from rostra.agent.admission.exchange import Referred, ShowAuthority, ask
+from rostra.agent.admission.exchange import Referred, ShowAuthority, send_request
 from rostra.agent.tls.contexts import server_context
 from rostra.errors import AddressTaken
 from rostra.v1.processes_pb2 import NodeProcess
@@ -26,10 +26,10 @@ async def test_a_catalog_takes_the_port_from_a_referral(tmp_path: Path) -> None:
     try:
         await asyncio.sleep(0)  # the referral binds in its first step
         with pytest.raises(Referred):
-            await ask(server.address, server.trust, NAMES.server, ShowAuthority())
+            await send_request(server.address, server.trust, NAMES.server, ShowAuthority())
         await catalog.start()
         tasks.append(asyncio.create_task(catalog.run()))
-        assert (await ask(server.address, server.trust, NAMES.server, ShowAuthority())).authority
+        assert (await send_request(server.address, server.trust, NAMES.server, ShowAuthority())).authority
     finally:
         for task in tasks:
             task.cancel()

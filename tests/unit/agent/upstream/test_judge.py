@@ -11,7 +11,7 @@ import pytest
 
 from rostra.agent.upstream.judge import CatalogJudge
 from rostra.common.access.operations import GossipOperation
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
@@ -74,7 +74,7 @@ async def test_without_a_server_only_force_leave_goes_on() -> None:
 @pytest.mark.parametrize(("fields", "field"), [({}, "operation"), ({"operation": 5, "member": "x" * 1025}, "member")])
 async def test_a_bad_request_names_its_field(world: World, fields: dict[str, Any], field: str) -> None:
     with pytest.raises(BadRequest) as error:
-        await answer_of(
+        await response_of(
             catalog_pb2_grpc.CatalogServiceStub(world.channel).AuthorizeOperation(catalog_pb2.AuthorizeOperationRequest(**fields))
         )
     assert error.value.field == field

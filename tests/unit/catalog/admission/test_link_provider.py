@@ -108,13 +108,13 @@ async def test_the_port_returns_a_client_certificate_and_no_secret(world):
     keys = SimpleNamespace(public_key=lambda: public_part(AUTHORITY.key), lifetime=timedelta(hours=1), date=utc_now)
     office, key = Office(world.role, keys, CertificateNames.of("dc1", "consul")), make_key()
     request = AdmitLink((await invite(world)).secret, 0, public_part(key).decode())
-    assert (await office.answer(replace(request, key="corrupt"), HOST)).is_final
-    assert await office.answer(replace(request, is_dry_run=True), HOST) == AdmissionResponse()
+    assert (await office.handle(replace(request, key="corrupt"), HOST)).is_final
+    assert await office.handle(replace(request, is_dry_run=True), HOST) == AdmissionResponse()
     assert await states(world) == [("east", "invited")]
 
-    admitted = await office.answer(request, HOST)
+    admitted = await office.handle(request, HOST)
     renewal = Renew("link-east", request.key, "", names=("localhost",), advertised=HOST, replica_state=STOPPED)
-    renewed = await office.answer(signed(renewal, key, ssl.PEM_cert_to_DER_cert(SECRETS.authority)), HOST)
+    renewed = await office.handle(signed(renewal, key, ssl.PEM_cert_to_DER_cert(SECRETS.authority)), HOST)
 
     for response in (admitted, renewed):
         assert replace(response, certificate="", issuers=(), server_ports=(), cluster="") == AdmissionResponse(
@@ -125,7 +125,7 @@ async def test_the_port_returns_a_client_certificate_and_no_secret(world):
         assert [each.value for each in extension(x509.SubjectAlternativeName).value] == ["link.invalid", "rostra:node:link-east"]
         assert list(extension(x509.ExtendedKeyUsage).value) == [x509.ExtendedKeyUsageOID.CLIENT_AUTH]
     unsigned = replace(renewal, token=token_of(world, "link-east").secret_id)
-    assert (await office.answer(unsigned, HOST)).is_final
+    assert (await office.handle(unsigned, HOST)).is_final
 
 
 async def test_a_bad_invite_request_changes_nothing(world):

@@ -22,7 +22,7 @@ class Link(OneServer):
         self.flows.set()
         self.calls = 0
 
-    async def ask(self, attempt, repeat):
+    async def call_with_retries(self, attempt, repeat):
         self.calls += 1
         waited_s = 0.0
         while self.is_broken:
@@ -31,7 +31,7 @@ class Link(OneServer):
             await asyncio.sleep(RETRY_S)
             waited_s += RETRY_S
         await self._travel()
-        response = await super().ask(attempt, repeat)
+        response = await super().call_with_retries(attempt, repeat)
         await self._travel()
         return response
 

@@ -212,11 +212,11 @@ async def test_a_replica_repeats_a_blocking_read_whose_server_has_failed() -> No
     class FailingOnce(OneServer):
         has_failed = False
 
-        async def ask(self, attempt: Any, repeat: Any) -> Any:
+        async def call_with_retries(self, attempt: Any, repeat: Any) -> Any:
             if not self.has_failed:
                 self.has_failed = True
                 raise Unavailable("connection reset")
-            return await super().ask(attempt, repeat)
+            return await super().call_with_retries(attempt, repeat)
 
     async with leading() as world:
         await world.register("a")

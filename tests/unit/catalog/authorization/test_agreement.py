@@ -95,7 +95,7 @@ async def cluster(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
     monkeypatch.setattr(agreement, "RETRY_S", 0.005)
     cluster = Cluster()
     task = asyncio.create_task(cluster.agreement.run())
-    await cluster.agreement.wait_until_asked(20)
+    await cluster.agreement.wait_until_queried(20)
     yield cluster
     await stop(task)
 

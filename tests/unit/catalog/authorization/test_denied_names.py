@@ -59,9 +59,9 @@ def test_the_agent_api_and_explanations_follow_the_same_rule():
     denied = caller(EVERYTHING + rule('service "db"') + rule('key "db"'))
     with pytest.raises(PermissionDenied):
         Guard(denied).register_service(NodeView(Book().state.store, Node("a", "")), service("DB"), ())
-    verdict = parse_authorization_check("service", "write", "DB").ask(denied.permissions)
+    verdict = parse_authorization_check("service", "write", "DB").evaluate(denied.permissions)
     assert (verdict.allowed, verdict.rule) == (False, rule('service "db"').strip())
-    assert parse_authorization_check("key", "write", "DB").ask(denied.permissions).allowed
+    assert parse_authorization_check("key", "write", "DB").evaluate(denied.permissions).allowed
 
 
 def test_report_mode_only_reports_another_spelling():

@@ -237,7 +237,7 @@ async def test_a_membership_needs_level_4_and_a_cluster_without_admission_takes_
 
 
 async def test_the_answer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(restore_upload, "MAX_ANSWERED", 2)
+    monkeypatch.setattr(restore_upload, "MAX_REPORTED", 2)
     restored = await Cluster("b").restore(lived().backup())
     assert ([each.accessor_id for each in restored.tokens], restored.unlisted_tokens) == (["first-a", "app"], 5)
 

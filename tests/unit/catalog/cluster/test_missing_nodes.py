@@ -24,7 +24,7 @@ CRITICAL, PASSING = HealthStatus.CRITICAL, HealthStatus.PASSING
 @pytest.fixture(autouse=True)
 def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(absences, "REJOIN_S", 0.4)
-    monkeypatch.setattr(member_tracker, "ASK_EVERY_S", 0.02)
+    monkeypatch.setattr(member_tracker, "PROBE_INTERVAL_S", 0.02)
     monkeypatch.setattr(handover, "PULSE_S", 0.02)
     for module in (missing_nodes, autopilot):
         monkeypatch.setattr(module, "INTERVAL_S", 0.02)
@@ -226,7 +226,7 @@ async def test_a_follower_seeks_a_node_that_gossip_has_at_another_address(near: 
 )
 async def test_a_server_that_stays_out_seeks_no_nodes(near: World, monkeypatch, stays_out, has_leader, is_in_raft, seeks) -> None:
     monkeypatch.setattr(absences, "REJOIN_S", 600.0)
-    monkeypatch.setattr(member_tracker, "ASK_EVERY_S", 600.0)
+    monkeypatch.setattr(member_tracker, "PROBE_INTERVAL_S", 600.0)
     Servers(near, "own" if is_in_raft else "other")
     near.gossip.status.node.id = "id-own"
     near.gossip.status.stays_out = stays_out

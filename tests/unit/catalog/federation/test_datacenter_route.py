@@ -19,7 +19,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.queries import PreparedQuery, QueryFailover, ServiceQuery
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.status import error_from_rpc
 from rostra.common.telemetry import troubles
@@ -196,10 +196,10 @@ async def test_single_calls_are_released_and_all_later_ones_go_to_a_good_server(
         bad.consensus.deaf = True
 
         def read():
-            return answer_of(SessionServiceStub(channel).ListSessions(sessions_pb2.ListSessionsRequest(header=EAST), timeout=10.0))
+            return response_of(SessionServiceStub(channel).ListSessions(sessions_pb2.ListSessionsRequest(header=EAST), timeout=10.0))
 
         def write():
-            return answer_of(KeyValueServiceStub(channel).PutKey(keys_pb2.PutKeyRequest(header=EAST, key=b"k"), timeout=10.0))
+            return response_of(KeyValueServiceStub(channel).PutKey(keys_pb2.PutKeyRequest(header=EAST, key=b"k"), timeout=10.0))
 
         async with asyncio.timeout(WITHIN_S):
             errors = await asyncio.gather(read(), write(), return_exceptions=True)

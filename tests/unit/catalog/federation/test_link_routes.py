@@ -214,7 +214,7 @@ async def test_a_query_in_flight_survives_a_new_certificate() -> None:
         return ExecuteQueryResponse(service="web")
 
     async with linked() as west:
-        asking = asyncio.create_task(west.router.ask_soon(lambda channel: execute, ExecuteQueryRequest(), "east", 1.0))
+        asking = asyncio.create_task(west.router.forward_hedged(lambda channel: execute, ExecuteQueryRequest(), "east", 1.0))
         await asyncio.sleep(0.1)
         west.link.generation += 1
         await west.update()

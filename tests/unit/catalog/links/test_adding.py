@@ -16,7 +16,7 @@ from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, AdmitLink, Request, ShowAuthority
 from rostra.agent.admission.keys import certify_member, new_authority, with_new_authority
 from rostra.agent.admission.link_dialler import LinkDialler
-from rostra.agent.admission.link_session import ask_any
+from rostra.agent.admission.link_session import send_to_any
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.catalog.authorization.access_control import AccessSettings
@@ -206,7 +206,7 @@ async def test_another_cluster_cannot_replace_a_link_even_by_relaying_the_check(
             await redeem(other, link)
         path = iter((other, provider, other))
         with pytest.raises(Conflict, match="certificate changed"):
-            await redeem(other, link, Environment(ask=lambda _, *more: exchange.ask(next(path).address, *more)))
+            await redeem(other, link, Environment(send=lambda _, *more: exchange.send_request(next(path).address, *more)))
         assert other.requests == []
 
 
@@ -254,6 +254,6 @@ async def test_servers_that_hang_hide_no_refusal() -> None:
         raise PermissionDenied("revoked")
 
     with pytest.raises(PermissionDenied):
-        await ask_any("abcdefg", ask)
+        await send_to_any("abcdefg", ask)
     with pytest.raises(Unavailable, match="a: no response; b: no response"):
-        await ask_any("ab", ask)
+        await send_to_any("ab", ask)

@@ -31,7 +31,7 @@ async def test_what_a_paused_leader_does_not_answer_goes_to_the_next_one() -> No
         watch.current = Leadership(term=2, leader="n1", leader_address="n1:8300", is_leader=True)
         raise Timeout("no answer")
 
-    assert await leader.ask(here, there, 60.0) == "answered by the new leader"
+    assert await leader.run_on_leader(here, there, 60.0) == "answered by the new leader"
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ async def test_a_leader_that_is_not_ready_is_no_missing_leader(leadership: Leade
         raise NotReady("starting")
 
     with pytest.raises(NoLeader, match=f"^{text}$"):
-        await channel_to(leadership)[0].ask(here, there, 0.0)
+        await channel_to(leadership)[0].run_on_leader(here, there, 0.0)
 
 
 @pytest.mark.parametrize("timeout_s", [None, 1000.0])
@@ -61,5 +61,5 @@ async def test_a_request_waits_no_longer_than_the_hold_time(timeout_s: float | N
         raise NotReady("starting")
 
     with pytest.raises(NoLeader):
-        await channel_to(Leadership(leader="s1", leader_address="s1:8300"), hold_s=0.0)[0].ask(here, there, timeout_s)
+        await channel_to(Leadership(leader="s1", leader_address="s1:8300"), hold_s=0.0)[0].run_on_leader(here, there, timeout_s)
     assert len(attempts) == 1

@@ -19,7 +19,7 @@ from rostra.common.model.catalog import Deregistration, Node, Registration
 from rostra.common.model.keys import CatalogVerb, ServiceOperation, Transaction
 from rostra.common.model.queries import RemoveQuery
 from rostra.common.model.sessions import Session
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Conflict, PermissionDenied, UnknownOutcome
 from rostra.v1 import acl_pb2
@@ -53,7 +53,7 @@ def write(request: pytest.FixtureRequest, world: World):
 
 async def call(world: World, method: str, request_id: bytes = R, **fields):
     request = getattr(acl_pb2, f"{method}Request")(header={"request_id": request_id}, **fields)
-    return await answer_of(getattr(AclServiceStub(world.channel), method)(request))
+    return await response_of(getattr(AclServiceStub(world.channel), method)(request))
 
 
 async def test_a_repeated_write_is_applied_once_and_needs_its_right_again(world: World, write) -> None:

@@ -41,7 +41,7 @@ def now_ms(book: Book) -> int:
 def changes(book: Book, caller: Caller | None = None, **request: Any) -> ListChangesResponse:
     found = ChangeList(book.state.changes, ListChangesRequest(**request), caller or unrestricted(), now_ms(book))
     list(found.scan())
-    return found.answer()
+    return found.response()
 
 
 def rows(book: Book, caller: Caller | None = None, **request: Any) -> list[tuple[Any, ...]]:
@@ -239,7 +239,7 @@ def test_a_snapshot_and_a_restore_begin_anew() -> None:
 def history(book: Book, **request: Any) -> list[tuple[int, dict[str, int]]]:
     found = ServiceHistory(book.state, GetServiceHistoryRequest(**request), unrestricted(), now_ms(book))
     list(found.scan())
-    response = found.answer()
+    response = found.response()
     return [(step.time_ms, {field.name: value for field, value in step.instances.ListFields()}) for step in response.steps]
 
 

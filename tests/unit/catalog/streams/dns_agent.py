@@ -65,7 +65,7 @@ class Agent:
         responder.tasks = self.tasks
         responder.freshness.update()
         question = (dns.message.make_query(f"{name}.consul", qtype, use_edns=0, id=1).to_wire(), Transport.UDP, "127.0.0.1")
-        outcome, response = responder.try_answer(*question), asyncio.get_running_loop().create_future()
+        outcome, response = responder.try_respond(*question), asyncio.get_running_loop().create_future()
         if isinstance(outcome, bytes):
             response.set_result(outcome)
         else:
@@ -78,7 +78,7 @@ class Agent:
         topics, told = (await self.hub.callers.permissions(SECRET)).see((topic,)), asyncio.get_running_loop().create_future()
         if reading := self.hub.peek(topics, barrier):
             return reading
-        return await (told if self.hub.ask(topics[0], told.set_result, consistency) else self.hub.read(topics, consistency))
+        return await (told if self.hub.read_once(topics[0], told.set_result, consistency) else self.hub.read(topics, consistency))
 
     async def health(self, service: str, tags: tuple[str, ...], passing: bool, consistency: Consistency) -> tuple[object, ...]:
         lookup = lookups.health_service(Fragments("east"), service, tags, (), passing=passing)

@@ -48,7 +48,7 @@ class DnsClient:
     async def ask(self, name, qtype):
         question = (dns.message.make_query(name, qtype).to_wire(), Transport.TCP, "127.0.0.1")
         self.responder.freshness.update()
-        outcome = self.responder.try_answer(*question)
+        outcome = self.responder.try_respond(*question)
         if not isinstance(outcome, bytes):
             response = asyncio.get_running_loop().create_future()
             assert self.responder.defer(outcome, *question, response.set_result)

@@ -200,7 +200,7 @@ async def test_dns_needs_no_list_and_without_a_server_denies_nothing(bench: Benc
         responder = Responder(Core(limits, rng), bench.reader(""), make_recursion(limits, rng))
         questions = [dns.message.make_query(f"{name}.consul", qtype).to_wire() for name in names]
         with stopped_clock() if bench.upstreams else contextlib.nullcontext():  # a server that is there is never too late
-            responses = [await responder.answer(question, Transport.UDP, "127.0.0.1") for question in questions]
+            responses = [await responder.respond(question, Transport.UDP, "127.0.0.1") for question in questions]
         return [dns.rcode.to_text(dns.message.from_wire(response).rcode()) for response in responses]
 
     policy = Policy(NODE_ID, "dns", rules='node "n3" { policy = "read" } service_prefix "" { policy = "read" }')

@@ -137,7 +137,7 @@ def test_an_entry_that_no_message_can_hold_ends_its_topic_and_no_other_and_is_to
     assert isinstance(sends[0], SendEnded)
     assert isinstance(sends[0].error, Unsupported)
     small.publish(2, [entry("b", 2)])
-    watcher.session.answer_barrier(1, 2)
+    watcher.session.respond_to_barrier(1, 2)
     assert [type(send) for send in watcher.session.turn()] == [SendDelta, SendReached]
     size -= 1
     large.publish(3, [entry("a", 3)])
@@ -186,7 +186,7 @@ def test_a_large_snapshot_holds_up_neither_deltas_nor_barriers() -> None:
     watcher.turn()
     watcher.log.clear()
     small.publish(2, [entry("a", 2)])
-    watcher.session.answer_barrier(1, 2)
+    watcher.session.respond_to_barrier(1, 2)
     watcher.turn()
     assert watcher.log == ["delta", "reached", "part"]
 
@@ -198,7 +198,7 @@ def test_for_an_older_watcher_a_barrier_waits_for_a_live_topic_that_fell_behind_
     for index in (2, 3, 4):
         topic.publish(index, [entry("x", index), entry("y", index)])
     watcher.log.clear()
-    watcher.session.answer_barrier(1, 4)
+    watcher.session.respond_to_barrier(1, 4)
     watcher.drain()
     assert watcher.log == ["part", "part", "part", "reached"]
     assert watcher.view["x"] == "4"
@@ -211,7 +211,7 @@ def test_a_barrier_passes_topics_that_get_a_new_snapshot_after_their_first_part(
     watcher.drain()
     for topic in topics:
         topic.reset(2, [entry(str(name), 2) for name in range(300)])
-    watcher.session.answer_barrier(1, 2)
+    watcher.session.respond_to_barrier(1, 2)
     first, second, reached, *_ = watcher.session.turn()
     assert [(send.subscription, send.part.more) for send in (first, second) if isinstance(send, SendPart)] == [(1, True), (2, True)]
     assert reached == SendReached(1, 2, None)
@@ -339,7 +339,7 @@ def test_a_topic_never_lies_and_a_barrier_never_comes_early(steps: Sequence[tupl
             history[index] = truth
             topic.publish(index, [entry(name, index, gone=kind == "drop")])
         elif kind == "barrier":
-            watcher.session.answer_barrier(1, index)
+            watcher.session.respond_to_barrier(1, index)
         elif kind == "reset":
             topic.reset(index, [Entry(key, int(at), Node(key, "x")) for key, at in truth.items()])
         elif kind == "reconnect":
@@ -371,7 +371,7 @@ def test_snapshots_of_keys_pause_until_they_are_confirmed_and_others_pass() -> N
     in_flight = parts()
     session.confirm(999)
     session.subscribe(9, publisher("a"))
-    session.answer_barrier(1, 1)
+    session.respond_to_barrier(1, 1)
     assert [type(send) for send in session.turn()] == [SendReached, SendPart]
     total = 0
     while in_flight:

@@ -47,7 +47,7 @@ class Machine:
             patch.setattr(lock, name, value)
         patch.setattr(lock_recipe, "time", time)
         patch.setattr(lock_recipe, "threading", SimpleNamespace(Lock=lambda: Mutual(self)), raising=False)
-        patch.setattr(Api, "ask", lambda _, *words, **more: self.wait(lambda: self._ask(*words, **more)))
+        patch.setattr(Api, "request", lambda _, *words, **more: self.wait(lambda: self._ask(*words, **more)))
 
     async def run(self, *flags: str) -> int:
         """The exit code. As at the end of a process, the other threads do nothing more."""

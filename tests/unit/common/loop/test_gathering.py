@@ -27,7 +27,7 @@ async def test_a_sequential_client_never_waits():
         queue.append("request")
         assert turns_of(clients.wait()) == 0
         queue.clear()
-        clients.answered(1)
+        clients.note_completed(1)
 
 
 @pytest.mark.parametrize(("returning", "turns"), [(2, 4), (0, CLIENT_TURNS)])
@@ -35,7 +35,7 @@ async def test_a_sequential_client_never_waits():
 async def test_a_message_waits_briefly_for_the_clients_of_the_last_one(returning, turns):
     queue = ["request"] * 8
     clients = ReturningClients(queue.__len__)
-    clients.answered(8)
+    clients.note_completed(8)
     assert turns_of(clients.wait(), lambda: queue.extend(["request"] * returning)) == turns
     assert turns_of(clients.wait()) == 0
 

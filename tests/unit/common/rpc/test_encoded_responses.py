@@ -34,7 +34,7 @@ async def test_a_caller_in_the_process_gets_messages(handlers, verify):
     channel, request = InProcessChannel(handlers, verify=verify), catalog_pb2.WatchServiceInstancesRequest()
     stub = catalog_pb2_grpc.CatalogServiceStub(channel)
     assert await stub.ListNodes(catalog_pb2.ListNodesRequest()) == NODES
-    for parts in (stub.WatchServiceInstances(request), channel.answers("/rostra.v1.CatalogService/WatchServiceInstances", request)):
+    for parts in (stub.WatchServiceInstances(request), channel.stream_inline("/rostra.v1.CatalogService/WatchServiceInstances", request)):
         assert [part.more async for part in parts] == [True, False, True]
 
 

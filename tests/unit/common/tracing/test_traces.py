@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from rostra.common.telemetry.logs import TextFormatter
-from rostra.common.tracing.export import SDK_FAILED, asked_by, exporting
+from rostra.common.tracing.export import SDK_FAILED, enabling_variable, exporting
 from rostra.common.tracing.steps import SPANS, STEP, Step, begin
 from rostra.common.tracing.traces import accept, bounded, log_fields, parts
 
@@ -66,9 +66,12 @@ def test_a_line_has_the_id_only_until_the_step_ends() -> None:
 
 def test_the_variables_that_ask_for_spans() -> None:
     endpoint = {"OTEL_EXPORTER_OTLP_ENDPOINT": "http://collector:4318"}
-    assert (asked_by(endpoint), asked_by({"OTEL_TRACES_EXPORTER": "otlp"})) == ("OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_TRACES_EXPORTER")
+    assert (enabling_variable(endpoint), enabling_variable({"OTEL_TRACES_EXPORTER": "otlp"})) == (
+        "OTEL_EXPORTER_OTLP_ENDPOINT",
+        "OTEL_TRACES_EXPORTER",
+    )
     for environ in ({}, {"OTEL_SERVICE_NAME": "x"}, endpoint | {"OTEL_SDK_DISABLED": "TRUE"}, endpoint | {"OTEL_TRACES_EXPORTER": "none"}):
-        assert not asked_by(environ)
+        assert not enabling_variable(environ)
 
 
 async def test_without_the_extra_one_line_says_so(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:

@@ -31,7 +31,7 @@ def granted(count: int = 3) -> tuple[Cluster, Server, Server]:
         if name != "n2":
             server.core._held_grant._wanted_from = 1e9
     cluster.advance(MEASURED_S * 2)
-    assert follower.core.answers_by_grant(cluster.now)
+    assert follower.core.has_read_grant(cluster.now)
     return cluster, leader, follower
 
 
@@ -53,7 +53,7 @@ def test_the_leader_commits_nothing_that_the_follower_lacks_until_the_grant_has_
     while leader.core.commit_index < index:
         assert cluster.now <= cut_at + LONGEST_S + 0.15, "the next heartbeat after the end of the grant commits the entry"
         cluster.advance(0.02)
-    assert not follower.core.answers_by_grant(cluster.now)
+    assert not follower.core.has_read_grant(cluster.now)
 
 
 def test_an_entry_that_waited_for_the_end_of_a_grant_needs_no_further_message() -> None:
@@ -83,13 +83,13 @@ def test_a_follower_whose_disk_is_slow_loses_its_grant_and_gets_none_for_a_while
     index, began = leader.propose(b"a"), cluster.now
     cluster.advance(PATIENCE_S + 0.15)
     assert leader.core.commit_index == index, "sooner than the grant would have ended"
-    assert not follower.core.answers_by_grant(cluster.now)
+    assert not follower.core.has_read_grant(cluster.now)
     follower.disk = True
     follower.pump()
     cluster.advance(began + REFUSAL_S - cluster.now)
-    assert not follower.core.answers_by_grant(cluster.now)
+    assert not follower.core.has_read_grant(cluster.now)
     cluster.advance(0.5)
-    assert follower.core.answers_by_grant(cluster.now)
+    assert follower.core.has_read_grant(cluster.now)
 
 
 def test_a_transfer_first_ends_the_grants() -> None:
@@ -101,7 +101,7 @@ def test_a_transfer_first_ends_the_grants() -> None:
     cluster.deliver(drop=[VoteRequest])
     assert any(isinstance(message, TimeoutNow) for message in cluster.delivered), "the answers show that the grants have ended"
     assert cluster.now == began
-    assert not cluster["n2"].core.answers_by_grant(cluster.now)
+    assert not cluster["n2"].core.has_read_grant(cluster.now)
 
 
 def test_a_transfer_waits_for_the_grant_of_a_follower_that_does_not_answer() -> None:
@@ -113,7 +113,7 @@ def test_a_transfer_waits_for_the_grant_of_a_follower_that_does_not_answer() -> 
     while cluster["n3"].core.role is not Role.LEADER:
         cluster.advance(0.02)
         asked = any(isinstance(message, TimeoutNow) for message in cluster.delivered)
-        assert not (asked and cluster["n2"].core.answers_by_grant(cluster.now))
+        assert not (asked and cluster["n2"].core.has_read_grant(cluster.now))
     assert cluster.now < cut_at + LONGEST_S + 0.15
 
 
@@ -128,7 +128,7 @@ def test_a_follower_is_removed_only_when_its_grant_has_ended() -> None:
     assert leader.core.commit_index < index
     while leader.core.commit_index < index:
         cluster.advance(0.02)
-    assert not follower.core.answers_by_grant(cluster.now)
+    assert not follower.core.has_read_grant(cluster.now)
 
 
 def test_a_leader_that_lost_its_office_grants_no_vote_before_its_grants_have_ended() -> None:
@@ -147,7 +147,7 @@ def test_a_leader_that_lost_its_office_grants_no_vote_before_its_grants_have_end
         return any(isinstance(message, VoteResponse) and message.granted for message in cluster.queue)
 
     began = cluster.now
-    while follower.core.answers_by_grant(cluster.now):
+    while follower.core.has_read_grant(cluster.now):
         assert not votes()
         cluster.now += 0.01
     cluster.now = began + LONGEST_S
@@ -236,4 +236,4 @@ def test_reads_by_hint_keep_the_grant(reads) -> None:
     for _ in range(12):
         follower.core.read_hint(reads)
         cluster.advance(MEASURED_S / 2)
-    assert follower.core.answers_by_grant(cluster.now) == bool(reads)
+    assert follower.core.has_read_grant(cluster.now) == bool(reads)

@@ -40,7 +40,7 @@ class Link:
         self.store = store
         self.rng = rng
         self.faults = faults or Faults()
-        self.answered_at = -math.inf
+        self.responded_at = -math.inf
         self.cut = False
         self.refusal = ""
         self.is_stuck = False
@@ -98,7 +98,7 @@ class Link:
                 response = operation()
             except Unavailable as error:
                 if isinstance(error, OutOfSpace):
-                    self.answered_at = loop.time()
+                    self.responded_at = loop.time()
                 if is_open:
                     raise UnknownOutcome("an earlier attempt is open") from None
                 raise
@@ -107,7 +107,7 @@ class Link:
                 await asyncio.sleep(MOVE_ON_S)
                 continue
             await self._travel()
-            self.answered_at = loop.time()
+            self.responded_at = loop.time()
             return response
         raise UnknownOutcome("etcd did not answer") if is_open else NoLeader
 

@@ -77,7 +77,7 @@ async def test_a_reader_too_many_is_told_that_it_is() -> None:
     core.leader = core.id
     reads = ReadBatches(1)
     reads.join(ReadMode.LEASE)
-    reads.ask(core, lambda: 0.0)
+    reads.submit(core, lambda: 0.0)
     with pytest.raises(Busy, match="too many reads"):
         reads.join(ReadMode.LEASE)
 

@@ -106,7 +106,7 @@ async def test_proposals_and_calls_that_wait_at_the_old_address_end_with_the_mov
     async with world(tmp_path, PEER.node_id) as (peers, old, new):
         await until(lambda: peers.keep_open(PEER))
         proposal = asyncio.create_task(peers.forward(PEER, [b"x"], 0, 1, 600.0))
-        call = asyncio.create_task(peers.ask_status_of(PEER, 600.0))
+        call = asyncio.create_task(peers.get_status_of(PEER, 600.0))
         await until(lambda: old.messages and old.calls)
         peers.book.learn(PEER.node_id, [new.address])
         assert [type(each) for each in await proposal] == [UnknownOutcome]

@@ -48,7 +48,7 @@ async def test_an_election_does_not_restart_the_agent_but_a_lost_quorum_does(ele
     async def ask_status(address: str) -> ConsensusServiceGetStatusResponse:
         return ConsensusServiceGetStatusResponse(cluster_id=address[-1], leadership=Leadership(leader=leaders[address[-1]]))
 
-    surroundings: Any = SimpleNamespace(alive=lambda: members, ask_status=ask_status, cluster_id=lambda: "2")
+    surroundings: Any = SimpleNamespace(alive=lambda: members, get_status_at=ask_status, cluster_id=lambda: "2")
     restarts: list[Sequence[str]] = []
     task = asyncio.create_task(DevMerge(surroundings, surroundings, restarts.append).run())
     for _ in range(elections):

@@ -24,4 +24,4 @@ async def test_a_read_that_is_given_up_is_forgotten(tmp_path: Path) -> None:
                 await asyncio.sleep(0)
         reading.cancel()
         await asyncio.wait([reading])
-        assert not follower._reads._asked
+        assert not follower._reads._in_flight

@@ -42,7 +42,7 @@ class Server:
         self.fitness = self.servicer.fitness = Fitness(engine, self, self)
         self._servers = servers
 
-    async def ask_status_of(self, peer: PeerId, timeout_s: float) -> Status:
+    async def get_status_of(self, peer: PeerId, timeout_s: float) -> Status:
         return await self._servers[peer].servicer.GetStatus(ConsensusServiceGetStatusRequest(), None)
 
     def gossip_of(self, peer: PeerId) -> Server:
@@ -78,7 +78,7 @@ async def three(engine: str = "raft") -> AsyncIterator[list[Server]]:
         for server in servers.values():
             stack.callback(asyncio.create_task(server.fitness.run()).cancel)
             if engine == "etcd":
-                succession = Succession(server.engine, server.ask_status_of, partial(resign, server.engine), elects=False)
+                succession = Succession(server.engine, server.get_status_of, partial(resign, server.engine), elects=False)
                 stack.callback(asyncio.create_task(succession.run()).cancel)
         await asyncio.sleep(5)
         yield sorted(servers.values(), key=lambda each: not each.engine.leadership.is_leader)

@@ -47,7 +47,7 @@ def test_each_page_begins_with_one_list(address: str, asked: str | None) -> None
 async def page_with(ask: Callable[[str, str], Awaitable[HttpResponse | None]]) -> str:
     settings = GatewaySettings(console=ConsoleSettings(enabled=True))
     console = Console(settings, WebPages((), (), ()), ask, has_acl=False)
-    response = await console.answer("GET", b"/ui/dc1/services", b"q=a", {})
+    response = await console.handle("GET", b"/ui/dc1/services", b"q=a", {})
     assert isinstance(response, StreamedResponse)
     return b"".join([part async for part in response.chunks]).decode()
 

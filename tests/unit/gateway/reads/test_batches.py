@@ -41,7 +41,7 @@ class Cycle:
     def write(self, encoded: bytes) -> None:
         self.got.append(encoded)
 
-    def answer_from_views(self, barrier: Barrier) -> None:
+    def serve_from_views(self, barrier: Barrier) -> None:
         self.got.append(barrier)
 
     def reached(self, future) -> None:

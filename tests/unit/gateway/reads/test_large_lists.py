@@ -87,7 +87,7 @@ class Gateway:
         if name == "services":
             response = await prepared
         else:
-            response = await (self.reads.without_views if without_views else self.reads.answer)(prepared)
+            response = await (self.reads.without_views if without_views else self.reads.serve)(prepared)
         is_streamed = isinstance(response, StreamedResponse)
         body = b"".join([chunk async for chunk in response.chunks]) if is_streamed else response.body
         return SimpleNamespace(

@@ -132,8 +132,8 @@ async def by_steps(
     try:
         response = (
             listener.rules.refusal(method, head.path, "127.0.0.1", head.headers, is_tls=False)
-            or await listener.router.answer_without_route(head)
-            or await listener.guard.act_for(head.route, head.request(body, "127.0.0.1"), partial(listener.router.answer, head))
+            or await listener.router.serve_without_route(head)
+            or await listener.guard.act_for(head.route, head.request(body, "127.0.0.1"), partial(listener.router.serve, head))
         )
     except RostraError as error:
         response = error_response(error)

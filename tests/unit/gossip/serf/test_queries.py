@@ -9,7 +9,7 @@ import pytest
 
 from rostra.errors import BadRequest
 from rostra.gossip.serf.events import UserEvents
-from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryRequest, default_timeout_s
+from rostra.gossip.serf.queries import QueryAcked, QueryClosed, QueryRequest, QueryResponded, default_timeout_s
 from rostra.gossip.serf.query_responses import KeysChanged
 from rostra.gossip.serf.ring import BYTES_MAX, RING_SLOTS
 from rostra.gossip.serf.serf import NameLost, SerfEvent, SerfLayer
@@ -187,11 +187,11 @@ class TestAnswering:
 
 class TestAsking:
     def test_each_member_counts_once_and_the_end_comes(self, bench: Bench) -> None:
-        key = bench.ask(QueryRequest("load", wants_acks=True, timeout_s=2.0), 10.0)
+        key = bench.send_query(QueryRequest("load", wants_acks=True, timeout_s=2.0), 10.0)
         ack = QueryResponse(ltime=key[0], query_id=key[1], responder="third", flags=1)
         response = QueryResponse(ltime=key[0], query_id=key[1], responder="third", flags=0, payload=b"x")
         assert bench.hear(ack) == [QueryAcked(key, "third")]
-        assert bench.hear(response) == [QueryAnswered(key, "third", b"x")]
+        assert bench.hear(response) == [QueryResponded(key, "third", b"x")]
         assert bench.hear(ack) == bench.hear(response) == []
         assert bench.deadline == 12.0
         bench.tick(12.0)
@@ -200,13 +200,13 @@ class TestAsking:
             bench.hear(QueryResponse(ltime=key[0], query_id=key[1], responder="asker", flags=0))
 
     def test_answers_from_nobody_known_are_refused(self, bench: Bench) -> None:
-        key = bench.ask(QueryRequest("load"), 10.0)
+        key = bench.send_query(QueryRequest("load"), 10.0)
         with pytest.raises(WireError):
             bench.hear(QueryResponse(ltime=key[0], query_id=key[1], responder="stranger", flags=0))
 
     def test_a_query_beyond_the_limit_is_refused_and_leaves_nothing_behind(self, bench: Bench) -> None:
         with pytest.raises(BadRequest):
-            bench.ask(QueryRequest("load", bytes(1024)), 10.0)
+            bench.send_query(QueryRequest("load", bytes(1024)), 10.0)
         assert bench.deadline == float("inf")
 
     def test_the_default_time_grows_with_the_pool(self) -> None:

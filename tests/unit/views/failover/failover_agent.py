@@ -56,12 +56,12 @@ class Agent:
         if report is None:
             self.failover.failed(address, self.now)
         else:
-            self.failover.answered(address, report)
+            self.failover.on_first_report(address, report)
         self.step()
         return address
 
     def ask_in_vain(self) -> None:
-        self.report, self.demand = None, Demand(waits=True, asked_at=self.now, oldest_at=self.now)
+        self.report, self.demand = None, Demand(waits=True, barrier_sent_at=self.now, oldest_at=self.now)
 
     def lose(self) -> None:
         self.failover.failed(self.failover.server, self.now)

@@ -38,7 +38,7 @@ def test_it_starts_and_stays_at_its_own_catalog(seed):
 @pytest.mark.parametrize(("report", "reason"), [(None, Reason.SILENT), (LEADERLESS, Reason.BEHIND)])
 def test_it_outlasts_a_short_fault_but_leaves_within_the_hold_time(report, reason):
     service = Service()
-    service.demand = Demand(waits=True, asked_at=service.now + 0.2, oldest_at=service.now)
+    service.demand = Demand(waits=True, barrier_sent_at=service.now + 0.2, oldest_at=service.now)
     service.report = report
     assert 3.5 < service.next_attempt_s() < 5
     assert service.answer(FRESH) == service.failover.server != "home"

@@ -54,7 +54,7 @@ class AclSubject(Subject):
         super().__init__(context)
         self._acl = acl
 
-    def _asked(self, request: Request) -> AccessClient:
+    def _acl_client(self, request: Request) -> AccessClient:
         """Returns the ACL client for the datacenter that the request names."""
         return self._acl.of(self._other(request))
 
@@ -96,17 +96,17 @@ class AclEndpoints(AclSubject):
 
     async def bootstrap(self, request: Request) -> HttpResponse:
         """Creates the first management token. The response also has the secret as ``ID``, for old clients."""
-        token = await refused_as_in_consul(self._asked(request).bootstrap(requests.bootstrap_secret(request.body)))
+        token = await refused_as_in_consul(self._acl_client(request).bootstrap(requests.bootstrap_secret(request.body)))
         return self._json(request, token_record(token, is_bootstrap=True))
 
     async def replication(self, request: Request) -> HttpResponse:
-        return self._json(request, replication_record(await refused_as_in_consul(self._asked(request).replication())))
+        return self._json(request, replication_record(await refused_as_in_consul(self._acl_client(request).replication())))
 
     async def set_token(self, request: Request) -> HttpResponse:
         """Creates, changes or clones a token."""
         accessor_id, is_clone = request.tail.removesuffix("/clone"), request.tail.endswith("/clone")
         if is_clone:
-            clone = self._asked(request).clone(accessor_id, requests.clone_description(request.body))
+            clone = self._acl_client(request).clone(accessor_id, requests.clone_description(request.body))
             return self._json(request, acl_record(await refused_as_in_consul(clone)))
         token, ttl_ns = requests.token_from_body(request.body, accessor_id)
         return await self._set(request, token, create=not accessor_id, ttl_ns=ttl_ns)
@@ -125,7 +125,7 @@ class AclEndpoints(AclSubject):
 
     async def own_token(self, request: Request) -> HttpResponse:
         """Returns the token that the request carries, with its secret. This needs no permission."""
-        acl, secret = self._asked(request), TOKEN.get()
+        acl, secret = self._acl_client(request), TOKEN.get()
         if not secret:
             raise PermissionDenied(ACL_NOT_FOUND)
         options = self._read_options(request)
@@ -149,7 +149,7 @@ class AclEndpoints(AclSubject):
 
     async def list(self, kind: AccessKind, request: Request) -> HttpResponse:
         options = self._read_options(request)
-        found = self._asked(request).list(
+        found = self._acl_client(request).list(
             kind,
             options,
             policy=request.parameters.get("policy"),
@@ -165,12 +165,12 @@ class AclEndpoints(AclSubject):
 
     async def delete(self, kind: AccessKind, request: Request) -> HttpResponse:
         """Deletes a record. Returns ``true`` also for an unknown one."""
-        await refused_as_in_consul(self._asked(request).delete(kind, _required(request.tail, NAMES[kind])))
+        await refused_as_in_consul(self._acl_client(request).delete(kind, _required(request.tail, NAMES[kind])))
         return self._json(request, True)
 
     async def _set(self, request: Request, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> HttpResponse:
         """Creates or replaces a record. Policy rules that have no effect are reported in warning headers."""
-        setting = self._asked(request).set(record, create=create, ttl_ns=ttl_ns)
+        setting = self._acl_client(request).set(record, create=create, ttl_ns=ttl_ns)
         try:
             stored, warnings = await refused_as_in_consul(setting)
         except NotFound as error:
@@ -181,7 +181,7 @@ class AclEndpoints(AclSubject):
     async def _show(self, request: Request, kind: AccessKind, record_id: str, name: str = "") -> HttpResponse:
         options = self._read_options(request)
         try:
-            result = await self._wait(self._asked(request).get(kind, record_id, options, name=name), options)
+            result = await self._wait(self._acl_client(request).get(kind, record_id, options, name=name), options)
         except NotFound:
             return _missing(kind)
         return self._json(request, acl_record(result.value), _read_headers(result))
@@ -191,7 +191,7 @@ class AclEndpoints(AclSubject):
         secret if the caller already knows it."""
         options = self._read_options(request)
         try:
-            result = await self._wait(self._asked(request).expanded(accessor_id, options), options)
+            result = await self._wait(self._acl_client(request).expanded(accessor_id, options), options)
         except NotFound:
             if secret:  # the caller's own token has just been deleted
                 raise PermissionDenied(ACL_NOT_FOUND) from None

@@ -40,7 +40,7 @@ class ExplainBody(Body):
     names: dict[str, str] = {}
 
 
-class AnswerRecord(Struct, rename="pascal"):
+class AuthorizationResultRecord(Struct, rename="pascal"):
     """An authorization check with its result."""
 
     resource: str
@@ -73,7 +73,7 @@ class ExplanationRecord(Struct, rename="pascal"):
     decisions: list[DecisionRecord]
 
 
-class Asked(Struct, frozen=True):
+class PermissionCheck(Struct, frozen=True):
     """A permission that a request needs, with the authorization check that the catalog runs for it."""
 
     check: AuthorizationCheck
@@ -92,16 +92,16 @@ class AuthorizationEndpoints(AclSubject):
 
     async def authorize(self, request: Request) -> HttpResponse:
         """Runs the authorization checks in the body against the request's token."""
-        asked = decode_body(request.body, list[QuestionBody], DECODING)
+        bodies = decode_body(request.body, list[QuestionBody], DECODING)
         try:
-            check_number(len(asked))
-            checks = [parse_authorization_check(each.resource, each.access, each.segment) for each in asked]
+            check_number(len(bodies))
+            checks = [parse_authorization_check(each.resource, each.access, each.segment) for each in bodies]
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
-        _, results = await self._asked(request).explain(checks, "")
+        _, results = await self._acl_client(request).explain(checks, "")
         responses = [
-            AnswerRecord(each.resource, each.segment or UNSET, each.access, result.allowed)
-            for each, result in zip(asked, results, strict=True)
+            AuthorizationResultRecord(each.resource, each.segment or UNSET, each.access, result.allowed)
+            for each, result in zip(bodies, results, strict=True)
         ]
         return self._json(request, responses)
 
@@ -109,13 +109,13 @@ class AuthorizationEndpoints(AclSubject):
         """Explains what a token may do with a request. Naming another token by its accessor ID needs acl:read."""
         wish = decode_body(request.body, ExplainBody, DECODING)
         permissions = permissions_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
-        accessor_id, results = await self._asked(request).explain([right.check for right in permissions], wish.token)
+        accessor_id, results = await self._acl_client(request).explain([right.check for right in permissions], wish.token)
         decisions = [_decision(right, result) for right, result in zip(permissions, results, strict=True)]
         allowed = is_permitted(permissions, [result.allowed for result in results])
         return self._json(request, ExplanationRecord(accessor_id, allowed, decisions))
 
 
-def permissions_of(table: Table, method: str, target: str, node: str, names: Mapping[str, str]) -> Sequence[Asked]:
+def permissions_of(table: Table, method: str, target: str, node: str, names: Mapping[str, str]) -> Sequence[PermissionCheck]:
     """Returns the permissions that a request with this method and path needs at the agent of ``node``. The path may have a query.
 
     ``names`` supplies names that are not in the path, by resource: ``{"service": "web"}``. If it is given, permissions on such names are
@@ -127,28 +127,28 @@ def permissions_of(table: Table, method: str, target: str, node: str, names: Map
     if route is None:
         raise HttpError(400, f"Bad request: there is no endpoint {method} {path}")
     tail = path.removeprefix(route.prefix)
-    return list(_asked(route.permissions_for(Request(tail=tail, parameters=parameters)), tail, node, names))
+    return list(_permission_checks(route.permissions_for(Request(tail=tail, parameters=parameters)), tail, node, names))
 
 
-def _asked(permissions: Sequence[Right], tail: str, node: str, names: Mapping[str, str]) -> Iterator[Asked]:
+def _permission_checks(permissions: Sequence[Right], tail: str, node: str, names: Mapping[str, str]) -> Iterator[PermissionCheck]:
     for right in permissions:
         name, is_prefix = {On.PATH: (tail, False), On.BELOW: (tail, True), On.AGENT: (node, False)}.get(right.on, ("", True))
         if right.on is On.ELSEWHERE and names:
             if right.resource.value not in names:
                 continue
             name, is_prefix = names[right.resource.value], False
-        yield Asked(AuthorizationCheck(right.resource, right.level, name, is_prefix and right.resource not in WHOLE), right)
+        yield PermissionCheck(AuthorizationCheck(right.resource, right.level, name, is_prefix and right.resource not in WHOLE), right)
 
 
-def is_permitted(permissions: Sequence[Asked], allowed: Sequence[bool]) -> bool:
+def is_permitted(permissions: Sequence[PermissionCheck], allowed: Sequence[bool]) -> bool:
     """Whether a request succeeds. ``allowed`` says for each of its ``permissions`` whether the token has it."""
-    either = [is_there for asked, is_there in zip(permissions, allowed, strict=True) if asked.right.either]
-    others = [is_there or asked.right.hides for asked, is_there in zip(permissions, allowed, strict=True) if not asked.right.either]
+    either = [is_there for needed, is_there in zip(permissions, allowed, strict=True) if needed.right.either]
+    others = [is_there or needed.right.hides for needed, is_there in zip(permissions, allowed, strict=True) if not needed.right.either]
     return all(others) and (any(either) or not either)
 
 
-def _decision(asked: Asked, result: AuthorizationDecision) -> DecisionRecord:
-    question = asked.check
+def _decision(needed: PermissionCheck, result: AuthorizationDecision) -> DecisionRecord:
+    question = needed.check
     return DecisionRecord(
         resource=question.resource.value,
         name=question.name,
@@ -159,5 +159,5 @@ def _decision(asked: Asked, result: AuthorizationDecision) -> DecisionRecord:
         rule=result.rule,
         line=result.line,
         prefix=(question.is_prefix and question.resource not in WHOLE) or UNSET,
-        hides=asked.right.hides or UNSET,
+        hides=needed.right.hides or UNSET,
     )

@@ -69,16 +69,16 @@ class InvitationEndpoints(AclSubject):
         except ValueError:
             raise BadRequest("TTL: expected a duration such as 30m", field="TTL") from None
         terms = Invitation(wish.server, wish.uses, policies=tuple(Link(each.id, each.name) for each in wish.policies), for_edges=wish.edge)
-        token, text = await self._asked(request).invite(terms, ttl_ns, never_expires=is_lasting)
+        token, text = await self._acl_client(request).invite(terms, ttl_ns, never_expires=is_lasting)
         return self._json(request, _record(token, text))
 
     async def list(self, request: Request) -> HttpResponse:
-        tokens = (await self._asked(request).list(AccessKind.TOKEN, invitations=True)).value
+        tokens = (await self._acl_client(request).list(AccessKind.TOKEN, invitations=True)).value
         return self._json(request, [_record(each) for each in tokens if isinstance(each, Token) and each.invitation is not None])
 
     async def revoke(self, request: Request) -> HttpResponse:
         """Deletes an invitation, but never an ordinary token. The error does not repeat the ID, because it may be a secret."""
-        acl = self._asked(request)
+        acl = self._acl_client(request)
         tokens = (await acl.list(AccessKind.TOKEN, invitations=True)).value if is_uuid(request.tail) else ()
         if not any(isinstance(each, Token) and each.invitation is not None and each.accessor_id == request.tail.lower() for each in tokens):
             raise NotFound("no invitation has this ID")

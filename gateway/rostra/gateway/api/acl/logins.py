@@ -18,7 +18,7 @@ from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.records import acl_record
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.refusals import refused_as_in_consul
-from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, Route
+from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, Route
 from rostra.gateway.api.base.subject import Context
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
@@ -66,7 +66,7 @@ class LoginEndpoints(AclSubject):
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
 
     def routes(self) -> Sequence[Route]:
-        oidc = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), responses=ANSWERS_JSON, refusals=OLD_SERVERS)
+        oidc = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), responses=JSON_ONLY, refusals=OLD_SERVERS)
         return [
             Route("POST", "/v1/acl/login", "Exchanges credentials from another system for a token.", self.login, NO_PERMISSIONS, ("dc",),
                   body=LoginBody),
@@ -80,22 +80,22 @@ class LoginEndpoints(AclSubject):
 
     async def login(self, request: Request) -> HttpResponse:
         """Exchanges a bearer token of another system for an ACL token. An ACL token in the request is ignored."""
-        acl = self._asked(request)
+        acl = self._acl_client(request)
         wish = decode_body(request.body, LoginBody, DECODING)
         async with self._failures.attempt(request.client, (wish.auth_method, wish.bearer_token)):
             token = await refused_as_in_consul(acl.login(wish.auth_method, wish.bearer_token, wish.meta))
         return self._json(request, acl_record(token))
 
     async def oidc_methods(self, request: Request) -> HttpResponse:
-        return self._json(request, [{"Name": name, "DisplayName": shown} for name, shown in await self._asked(request).oidc_methods()])
+        return self._json(request, [{"Name": name, "DisplayName": shown} for name, shown in await self._acl_client(request).oidc_methods()])
 
     async def auth_url(self, request: Request) -> HttpResponse:
         wish = decode_body(request.body, AuthUrlBody, DECODING)
-        url = await self._asked(request).begin_oidc_login(wish.auth_method, wish.redirect_uri, wish.client_nonce, wish.meta)
+        url = await self._acl_client(request).begin_oidc_login(wish.auth_method, wish.redirect_uri, wish.client_nonce, wish.meta)
         return self._json(request, {"AuthURL": url})
 
     async def callback(self, request: Request) -> HttpResponse:
-        acl = self._asked(request)
+        acl = self._acl_client(request)
         wish = decode_body(request.body, CallbackBody, DECODING)
         callback = OidcCallback(wish.state, wish.code, wish.client_nonce, wish.iss, wish.error)
         async with self._failures.attempt(request.client, (wish.auth_method, callback)):
@@ -103,5 +103,5 @@ class LoginEndpoints(AclSubject):
 
     async def logout(self, request: Request) -> HttpResponse:
         """Removes the token that the request carries."""
-        await refused_as_in_consul(self._asked(request).logout())
+        await refused_as_in_consul(self._acl_client(request).logout())
         return self._json(request, True)

@@ -65,18 +65,18 @@ class NodeEndpoints(AclSubject):
         ]  # fmt: skip
 
     async def list(self, request: Request) -> HttpResponse:
-        found = await self._asked(request).admitted_nodes(only_edges=is_set(request.parameters, "edge"))
+        found = await self._acl_client(request).admitted_nodes(only_edges=is_set(request.parameters, "edge"))
         return self._json(request, [_record(each) for each in found])
 
     async def set_policies(self, request: Request) -> HttpResponse:
         wanted = decode_body(request.body, NodePoliciesBody).policies
         if wanted is None:
             raise BadRequest("Policies: the list is missing; use an empty list to remove all policies", field="Policies")
-        node = await self._asked(request).set_node_policies(request.tail, [Link(each.id, each.name) for each in wanted])
+        node = await self._acl_client(request).set_node_policies(request.tail, [Link(each.id, each.name) for each in wanted])
         return self._json(request, _record(node))
 
     async def remove(self, request: Request) -> HttpResponse:
-        done = await self._asked(request).remove_node(request.tail, revoke_invitation=is_set(request.parameters, "revoke-invitation"))
+        done = await self._acl_client(request).remove_node(request.tail, revoke_invitation=is_set(request.parameters, "revoke-invitation"))
         record = NodeRemovalRecord(
             done.was_admitted, done.is_server, done.invitation_id, done.is_revoked, done.services, done.is_edge, done.is_link
         )

@@ -35,7 +35,7 @@ class DnsOverHttps(Subject):
         """The parameter ``dns`` is the message in base64url, without padding."""
         if "dns" not in request.parameters:
             raise HttpError(400, "Missing the parameter dns, a DNS message in base64url")
-        return await self._answer(_decode(request.parameters.get("dns")), request)
+        return await self._resolve(_decode(request.parameters.get("dns")), request)
 
     async def post(self, request: Request) -> HttpResponse:
         """The body is the message."""
@@ -43,9 +43,9 @@ class DnsOverHttps(Subject):
             raise HttpError(415, f"Content-Type is not {MEDIA_TYPE}")
         if len(request.body) > MAX_MESSAGE_BYTES:
             raise HttpError(413, f"A DNS message has at most {MAX_MESSAGE_BYTES} bytes")
-        return await self._answer(request.body, request)
+        return await self._resolve(request.body, request)
 
-    async def _answer(self, message: bytes, request: Request) -> HttpResponse:
+    async def _resolve(self, message: bytes, request: Request) -> HttpResponse:
         answer = await self._backends.dns.query_for(message, request.client)
         headers = ((b"Content-Type", MEDIA_TYPE.encode()), (b"Cache-Control", b"max-age=%d" % answer.ttl_s))
         return HttpResponse(200, headers, answer.message)

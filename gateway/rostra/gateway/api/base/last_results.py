@@ -63,13 +63,13 @@ class LastResults:
         self._is_outage = False
         """Whether a request has already waited ``RECONNECT_S`` for a server without success, and no server has been reached since."""
 
-    async def read(self, request: Request, name: tuple[str, ...], ask: Callable[[], Awaitable[Rendered]]) -> Rendered:
-        """Returns the result of ``ask``, or the last result for ``name`` if no server responds. Raises the error of ``ask`` if there is no
-        last result that the request accepts. If a server rejects the request, the last result is dropped too."""
+    async def read(self, request: Request, name: tuple[str, ...], fetch: Callable[[], Awaitable[Rendered]]) -> Rendered:
+        """Returns the result of ``fetch``, or the last result for ``name`` if no server responds. Raises the error of ``fetch`` if there is
+        no last result that the request accepts. If a server rejects the request, the last result is dropped too."""
         key = (request.secret, *name)
         try:
             async with timeout_in_steps(self._patience_s(key, request)):
-                result = await ask()
+                result = await fetch()
         except (Unavailable, Timeout, TimeoutError) as error:
             if (last := self._last(key, request)) is not None:
                 return last

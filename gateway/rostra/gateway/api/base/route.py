@@ -35,7 +35,7 @@ SHORT_BYTES: Final = 1024
 JSON_TYPE: Final = "application/json"
 TEXT_TYPE: Final = "text/plain"
 PAYLOAD_TYPE: Final = "application/octet-stream"
-ANSWERS_JSON: Final = (JSON_TYPE,)
+JSON_ONLY: Final = (JSON_TYPE,)
 TENANCY_CHECKS: Final = (check_partition, check_namespace)
 """The checks that refuse a partition or a namespace other than the default."""
 UNKNOWN_NAME: Final = {404: "The name in the path is unknown."}
@@ -86,7 +86,7 @@ class Route(Struct, frozen=True):
     """Prepares the read of a key that is requested repeatedly."""
     is_trivial: bool = False
     """Whether the handler always costs less than waiting for a time slice of the event loop, whatever the size of the cluster."""
-    answers_unchecked: bool = False
+    allows_unchecked_token: bool = False
     """If no server can check the token, the request continues with the permissions ``UNCHECKED``. The handler must then read no views."""
 
     body: type[Struct] | None = None
@@ -130,7 +130,7 @@ class Route(Struct, frozen=True):
     @property
     def media_types(self) -> Sequence[str]:
         """``responses``, or its default."""
-        return self.responses or (ANSWERS_JSON if self.method == "GET" else ())
+        return self.responses or (JSON_ONLY if self.method == "GET" else ())
 
     def is_long(self, body: bytes) -> bool:
         """Whether decoding this body may take so long that the request must first wait for a time slice

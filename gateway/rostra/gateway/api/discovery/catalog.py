@@ -114,7 +114,7 @@ class CatalogRoutes(Subject):
         datacenter = self._other(request)
         reads, catalog = self._reach(datacenter)
         try:
-            return await reads.answer(prepare(catalog, await self._limited(request, datacenter)))
+            return await reads.serve(prepare(catalog, await self._limited(request, datacenter)))
         except NoPath as error:
             raise no_path(error) from error
 
@@ -165,7 +165,7 @@ class CatalogReads:
         options, meta, text = self._discovery_options(request), node_meta(request.parameters), request.parameters.get("filter")
         whole = self.services_read(request)
         if whole is not None:
-            return await self._reads.answer(whole)
+            return await self._reads.serve(whole)
         match = compile_filter(text, self._schemas.catalog_service) if text else None
         listed = request.permissions.see((SERVICES_WITH_INSTANCES,))
         if self._reads.first_reads.may_skip_view(listed[0]) and (meta or not understands(text, SUMMARY)):
@@ -186,12 +186,12 @@ class CatalogReads:
             names = service_names(reading)
             self._reads.first_reads.note(listed[0])  # it has a view now
             if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
-                return await self._reads.answer(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
+                return await self._reads.serve(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
             is_large = len(names) > MANY_SERVICES or count_instances(reading) > most_instances
             if (is_large or attempts >= VIEW_ATTEMPTS) and (response := await self._by_catalog(request)):
                 return response
             read = self.prepare(request, options, lookups.services_on(names, meta, text, match), None, cacheable=True)
-            response = await self._reads.answer(read)
+            response = await self._reads.serve(read)
             if isinstance(response, StreamedResponse) or set(names).issuperset(service_names(self._reads.reader.peek(listed) or reading)):
                 return response
             attempts += 1

@@ -42,12 +42,12 @@ class InventoryReads(Subject):
     async def usage(self, request: Request) -> HttpResponse:
         """Returns the usage counts. With ``?global``, they cover all datacenters, and the index is that of the requested one. The request
         fails if any datacenter does not respond, because a partial sum would look complete."""
-        options, asked = self._read_options(request), self._datacenter(request)
+        options, datacenter = self._read_options(request), self._datacenter(request)
         with self._slot(options):
             result = await self._servers(request).get_usage(options)
-        usage = {asked: result.value}
+        usage = {datacenter: result.value}
         if is_set(request.parameters, "global"):
-            others = [each.name for each in await self._backends.catalog.list_datacenters() if each.name != asked and not each.is_link]
+            others = [each.name for each in await self._backends.catalog.list_datacenters() if each.name != datacenter and not each.is_link]
             clients = [self._backends.catalog.of(other_datacenter(name, self._settings.datacenter)) for name in others]
             found = await asyncio.gather(*(client.get_usage(ReadOptions(options.consistency)) for client in clients))
             usage |= {name: each.value for name, each in zip(others, found, strict=True)}

@@ -12,7 +12,7 @@ from rostra.common.model.changes import Command
 from rostra.common.telemetry.dns_names import warn_about_dns_names
 from rostra.errors import RostraError
 from rostra.gateway.api.base.permissions import WRITE_NODE, WRITE_SERVICE
-from rostra.gateway.api.base.route import ANSWERS_JSON, TENANCY_CHECKS, Route
+from rostra.gateway.api.base.route import JSON_ONLY, TENANCY_CHECKS, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.payloads import DeregisterBody, RegisterBody
 from rostra.gateway.api.discovery.registrations import deregistration, registration
@@ -27,7 +27,7 @@ class CatalogWrites(Subject):
     a majority of the servers, and reads at this agent reflect it."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, parameters=("dc",), checks=TENANCY_CHECKS, responses=ANSWERS_JSON)
+        route = partial(Route, parameters=("dc",), checks=TENANCY_CHECKS, responses=JSON_ONLY)
         register, deregister = self._command(_registration, self._registered), self._command(_deregistration, self._written)
         either = (replace(WRITE_NODE, either=True), replace(WRITE_SERVICE, either=True))
         return [

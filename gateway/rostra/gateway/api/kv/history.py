@@ -15,7 +15,7 @@ from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time, parse_time
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
-from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, TENANCY_CHECKS, Rated, Route
+from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, TENANCY_CHECKS, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.request import MAX_INDEX, Request
 from rostra.gateway.http.response import FILTERED, HttpError, HttpResponse
@@ -38,7 +38,7 @@ _DESCRIPTIONS: Final = {
 
 class HistoryEndpoints(Subject):
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=TENANCY_CHECKS, refusals=OLD_SERVERS, responses=ANSWERS_JSON)
+        route = partial(Route, checks=TENANCY_CHECKS, refusals=OLD_SERVERS, responses=JSON_ONLY)
         operator, reads = partial(route, rated=Rated.OPERATOR), ("dc", "stale", "consistent")
         return [
             route("GET", f"{KEYS}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,
@@ -59,32 +59,32 @@ class HistoryEndpoints(Subject):
 
     async def versions(self, request: Request) -> HttpResponse:
         given = request.parameters
-        asked = keys_pb2.ListKeyVersionsRequest(
+        query = keys_pb2.ListKeyVersionsRequest(
             key=_name(request, KEYS), with_prefix="recurse" in given, without_values="no-values" in given, page=given.get("page")
         )
         if sum(name in given for name in ("at", "version", "deleted")) > 1:
             raise BadRequest("give only one of at, version and deleted", field="at")
         if "limit" in given:
-            asked.limit = min(_number(request, "limit", 1, MAX_INDEX), MAX_VERSIONS)
+            query.limit = min(_number(request, "limit", 1, MAX_INDEX), MAX_VERSIONS)
         if "deleted" in given:
-            asked.deleted = True
+            query.deleted = True
         elif "version" in given:
-            asked.index = _number(request, "version", 0, MAX_INDEX)
+            query.index = _number(request, "version", 0, MAX_INDEX)
         elif given.get("at").isdigit():
-            asked.at_index = _number(request, "at", 0, MAX_INDEX)
+            query.at_index = _number(request, "at", 0, MAX_INDEX)
         elif "at" in given:
             try:
-                asked.at_ns = min(max(parse_time(given.get("at")), 0), MAX_INDEX // 2)
+                query.at_ns = min(max(parse_time(given.get("at")), 0), MAX_INDEX // 2)
             except ValueError:
                 raise BadRequest("at must be an index, or a time such as 2026-03-01T12:00:00Z", field="at") from None
-        page = await _answer(self._backends.keys.of(self._other(request)).versions(asked, self._options(request).consistency))
-        versions = [_version(each, asked.without_values) for each in page.versions]
+        page = await _with_http_errors(self._backends.keys.of(self._other(request)).versions(query, self._options(request).consistency))
+        versions = [_version(each, query.without_values) for each in page.versions]
         body = {**_prefix(page.prefix, page), "Enabled": page.HasField("prefix"), "Next": page.next, "Versions": versions}
-        hides = asked.with_prefix and may_hide_keys(request.permissions.caller, asked.key)
+        hides = query.with_prefix and may_hide_keys(request.permissions.caller, query.key)
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % page.meta.index), *([FILTERED] if hides else [])])
 
     async def prefixes(self, request: Request) -> HttpResponse:
-        found = await _answer(self._backends.keys.of(self._other(request)).history_prefixes(self._options(request).consistency))
+        found = await _with_http_errors(self._backends.keys.of(self._other(request)).history_prefixes(self._options(request).consistency))
         body = {"Prefixes": [_prefix(each, each) for each in found.prefixes], "Bytes": found.bytes, "MaxBytes": found.max_bytes}
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % found.meta.index)])
 
@@ -93,11 +93,11 @@ class HistoryEndpoints(Subject):
             raise BadRequest("recurse is not possible: purge each key", field="recurse")
         keep = _number(request, "keep", 1, MAX_KEEP) if "keep" in request.parameters else 0
         change = keys_pb2.HistoryChange(verb=verb, key=_name(request, path), keep=keep)
-        index = await _answer(self._backends.keys.of(self._other(request)).change_history(change))
+        index = await _with_http_errors(self._backends.keys.of(self._other(request)).change_history(change))
         return self._encoded(request, b"true", [(b"X-Consul-Index", b"%d" % index)])
 
 
-async def _answer(call: Awaitable[T]) -> T:
+async def _with_http_errors(call: Awaitable[T]) -> T:
     try:
         return await call
     except Conflict as error:

@@ -15,7 +15,7 @@ from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyOperation
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.gateway.api.base.permissions import READ, WRITE, On, Right
-from rostra.gateway.api.base.route import ANSWERS_JSON, JSON_TYPE, PAYLOAD_TYPE, TENANCY_CHECKS, TEXT_TYPE, UNKNOWN_NAME, Route
+from rostra.gateway.api.base.route import JSON_ONLY, JSON_TYPE, PAYLOAD_TYPE, TENANCY_CHECKS, TEXT_TYPE, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv import watched
@@ -39,7 +39,7 @@ class KeyEndpoints(Subject):
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, checks=TENANCY_CHECKS, refusals=UNKNOWN_NAME)
-        write = partial(route, checks=(*TENANCY_CHECKS, check_read_parameters), responses=ANSWERS_JSON)
+        write = partial(route, checks=(*TENANCY_CHECKS, check_read_parameters), responses=JSON_ONLY)
         put = self._command(lambda request: (put_operation(request), request.parameters.get("dc")), self._written)
         delete = self._command(lambda request: (delete_operation(request), request.parameters.get("dc")), self._written)
         write_key = (Right(Resource.KEY, WRITE, On.PATH),)
@@ -72,17 +72,17 @@ class KeyEndpoints(Subject):
             return await self._catalog.handle(watched.keys, request)
         clean = with_clean_key(request)
         if clean is None:
-            return await self._ask(request, options)
+            return await self._read_from_catalog(request, options)
         try:
-            response = await self._ask(request, options)
+            response = await self._read_from_catalog(request, options)
         except PermissionDenied:  # a rule for the clean name need not cover the name as written
-            return await self._ask(clean, options)
+            return await self._read_from_catalog(clean, options)
         if isinstance(response, HttpResponse) and response.status == 404:
             with suppress(PermissionDenied):
-                return await self._ask(clean, options)
+                return await self._read_from_catalog(clean, options)
         return response
 
-    async def _ask(self, request: Request, options: ReadOptions) -> HttpResponse | StreamedResponse:
+    async def _read_from_catalog(self, request: Request, options: ReadOptions) -> HttpResponse | StreamedResponse:
         """Serves a non-blocking read of exactly the name in the request."""
         datacenter = self._other(request)
         if is_list(request.parameters):
@@ -95,7 +95,7 @@ class KeyEndpoints(Subject):
         assert result is not None, "only a request with tokens leaves keys out"
         if result.record is not None and len(result.record.value) > SMALL_VALUE_BYTES:
             await begin_request()  # it takes up to 50 ms to encode
-        return self._form(request, options).answer(key, result, found.contact)
+        return self._form(request, options).render(key, result, found.contact)
 
     def _form(self, request: Request, options: ReadOptions) -> KeyForm:
         parameters = request.parameters

@@ -10,7 +10,7 @@ from rostra.common.model.virtual_nodes import VIRTUAL_PREFIX
 from rostra.errors import NotFound
 from rostra.gateway.api.base.permissions import READ, SEE_SESSIONS, WRITE, On, Right
 from rostra.gateway.api.base.refusals import refused_as_in_consul
-from rostra.gateway.api.base.route import ANSWERS_JSON, TENANCY_CHECKS, UNKNOWN_NAME, Rated, Route
+from rostra.gateway.api.base.route import JSON_ONLY, TENANCY_CHECKS, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv import watched
@@ -26,7 +26,7 @@ class SessionEndpoints(Subject):
 
     def routes(self, catalog: CatalogRoutes) -> Sequence[Route]:
         write = partial(Route, permissions=(Right(Resource.SESSION, WRITE, On.ELSEWHERE),), parameters=("dc",),
-                        checks=(*TENANCY_CHECKS, check_read_parameters), responses=ANSWERS_JSON)  # fmt: skip
+                        checks=(*TENANCY_CHECKS, check_read_parameters), responses=JSON_ONLY)  # fmt: skip
         of_node = Right(Resource.SESSION, READ, On.PATH, hides=True)
         return [
             catalog.route("/v1/session/info/{session}", "Shows a session.", watched.session, (SEE_SESSIONS,)),

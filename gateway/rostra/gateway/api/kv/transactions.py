@@ -17,7 +17,7 @@ from rostra.common.model.key_rules import find_errors
 from rostra.common.model.keys import KeyValue, OperationError, TransactionResult
 from rostra.errors import BadRequest
 from rostra.gateway.api.base.permissions import WRITE, WRITE_NODE, WRITE_SERVICE, On, Right
-from rostra.gateway.api.base.route import ANSWERS_JSON, Route
+from rostra.gateway.api.base.route import JSON_ONLY, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.records import check_record, node_record, service_record
 from rostra.gateway.api.kv.key_lists import PIECE_BYTES, PIECE_ITEMS
@@ -43,14 +43,14 @@ class TransactionEndpoint(Subject):
         return [
             Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, permissions, ("dc", "stale", "consistent"),
                   body=OperationBody, is_list=True, body_limit=lambda limits: BodyLimit(limits.transaction_bytes, "txn_max_req_len"),
-                  responses=ANSWERS_JSON, result_statuses={409: "An operation failed, and nothing was changed."}),
+                  responses=JSON_ONLY, result_statuses={409: "An operation failed, and nothing was changed."}),
         ]  # fmt: skip
 
     async def apply(self, request: Request) -> HttpResponse | StreamedResponse:
         options, datacenter = self._options(request), self._other(request)
         transaction, errors, only_reads = parse_transaction(request.body)
         if (errors := errors or find_errors(transaction)) or not transaction.operations:
-            return self._answer(request, [], errors, datacenter, only_reads=only_reads)
+            return self._response(request, [], errors, datacenter, only_reads=only_reads)
         hidden = filtered_if(may_hide_results(request.permissions.caller, transaction))
         if only_reads:
             return await self._read(request, self._backends.keys.of(datacenter).read(transaction, options.consistency), datacenter, hidden)
@@ -60,7 +60,7 @@ class TransactionEndpoint(Subject):
             if error.field != "value":
                 raise
             raise HttpError(413, str(error)) from None
-        return self._answer(request, self._records(result, datacenter), result.errors, datacenter, hidden, only_reads=False)
+        return self._response(request, self._records(result, datacenter), result.errors, datacenter, hidden, only_reads=False)
 
     async def _read(
         self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str, hidden: Sequence[Header]
@@ -71,14 +71,14 @@ class TransactionEndpoint(Subject):
         errors: list[OperationError] = []
         async for part in parts:
             if len(results) >= PIECE_ITEMS or sum(map(len, results)) >= PIECE_BYTES:
-                frame = self._answer(request, [_RESULTS_PLACEHOLDER], (), datacenter, hidden, only_reads=True)
+                frame = self._response(request, [_RESULTS_PLACEHOLDER], (), datacenter, hidden, only_reads=True)
                 pieces = self._pieces(results + self._records(part, datacenter), parts, time_slice, datacenter)
                 return StreamedResponse(
                     frame.headers, _in_frame(frame.body, pieces, pretty=is_pretty(request, self._settings)), has_end=True
                 )
             results += self._records(part, datacenter)
             errors += part.errors
-        return self._answer(request, results, errors, datacenter, hidden, only_reads=True)
+        return self._response(request, results, errors, datacenter, hidden, only_reads=True)
 
     async def _pieces(
         self, first: list[bytes], parts: AsyncGenerator[TransactionResult, None], time_slice: TimeSlice, datacenter: str
@@ -94,7 +94,7 @@ class TransactionEndpoint(Subject):
     def _records(self, result: TransactionResult, datacenter: str) -> list[bytes]:
         return [_record(record, datacenter or self._settings.datacenter) for record in result.results]
 
-    def _answer(
+    def _response(
         self,
         request: Request,
         results: Sequence[bytes],

@@ -15,7 +15,7 @@ from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguratio
 from rostra.common.text.durations import format_duration, parse_duration
 from rostra.errors import Conflict
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE
-from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
+from rostra.gateway.api.base.route import JSON_ONLY, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import MAX_INDEX, Request, check_read_parameters, parse_index
@@ -108,7 +108,7 @@ class AutopilotEndpoints(Subject):
         return [
             read("GET", f"{path}/configuration", "Shows the autopilot configuration.", self.configuration),
             route("PUT", f"{path}/configuration", "Changes the autopilot configuration.", self.set_configuration, OPERATOR_WRITE,
-                  ("dc", "cas"), body=ConfigurationBody, responses=ANSWERS_JSON),
+                  ("dc", "cas"), body=ConfigurationBody, responses=JSON_ONLY),
             read("GET", f"{path}/health", "Shows the health of the servers.", self.health,
                  result_statuses={UNHEALTHY: "A server is unhealthy, or a limit is reached."}),
             read("GET", f"{path}/state", "Shows the state of the servers in autopilot.", self.state),

@@ -133,7 +133,7 @@ class CoordinateEndpoints(Subject):
         visible = await self._visible(request, found)
         # The servers of another datacenter have left out the hidden nodes already.
         hides = request.permissions.caller.hides_any(Resource.NODE) if self._other(request) else len(visible) < len(found)
-        return self._answer(request, index, visible, *filtered_if(hides))
+        return self._response(request, index, visible, *filtered_if(hides))
 
     async def node(self, request: Request) -> HttpResponse:
         """Returns the coordinate of a node, or 404 if it has none."""
@@ -141,7 +141,7 @@ class CoordinateEndpoints(Subject):
             caller.require(Resource.NODE, Level.READ, request.tail)
         index, found = await self._found(request, request.tail)
         found = await self._visible(request, found)  # the name in the path may differ in case
-        return self._answer(request, index, found) if found else HttpResponse(404)
+        return self._response(request, index, found) if found else HttpResponse(404)
 
     async def update(self, request: Request) -> HttpResponse:
         """Sets the coordinate of a node without an agent; the application that monitors the node calls this. As in Consul, an update for an
@@ -200,7 +200,7 @@ class CoordinateEndpoints(Subject):
             changes.take(coordinates, loop.time(), time.time())
         return changes
 
-    def _answer(self, request: Request, index: int, found: list[NodeCoordinateRecord], *headers: Header) -> HttpResponse:
+    def _response(self, request: Request, index: int, found: list[NodeCoordinateRecord], *headers: Header) -> HttpResponse:
         return self._json(request, found, (*contact_headers(index, self._backends.reader.contact), *headers))
 
 

@@ -12,7 +12,7 @@ from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, Unsupported
 from rostra.gateway.api.acl.records import format_time
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
-from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, UNKNOWN_NAME, Rated, Route
+from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
@@ -59,7 +59,7 @@ class LinkEndpoints(Subject):
     """The endpoints for links. The catalog checks the permissions of each request."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, parameters=("dc",), rated=Rated.OPERATOR, responses=ANSWERS_JSON, refusals=OLD_SERVERS)
+        route = partial(Route, parameters=("dc",), rated=Rated.OPERATOR, responses=JSON_ONLY, refusals=OLD_SERVERS)
         delete = partial(route, "DELETE", refusals=OLD_SERVERS | UNKNOWN_NAME)
         return [
             route("GET", "/v1/links", "Lists the links to and from other clusters.", self.list, ACL_READ),

@@ -33,7 +33,7 @@ class _CatalogCoordinates:
         self.good_until = 0.0
         self.is_new = True
         """No request has finished yet, so readers must wait for one."""
-        self.asking = asyncio.Lock()
+        self.refresh_lock = asyncio.Lock()
 
 
 class NodeCoordinates:
@@ -59,8 +59,8 @@ class NodeCoordinates:
         if scope not in self._cache and len(self._cache) >= MAX_SCOPES:
             self._cache.clear()
         cached = self._cache.setdefault(scope, _CatalogCoordinates())
-        if cached.is_new or not cached.asking.locked():
-            async with cached.asking:
+        if cached.is_new or not cached.refresh_lock.locked():
+            async with cached.refresh_lock:
                 await self._refresh(cached)
         return {**cached.coordinates, **await self._gossip.list_coordinates(LAN)}
 

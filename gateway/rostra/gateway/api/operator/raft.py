@@ -11,7 +11,7 @@ from msgspec import Struct, field
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.errors import BadRequest
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE
-from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
+from rostra.gateway.api.base.route import JSON_ONLY, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.request import Request, check_read_parameters, is_set
 from rostra.gateway.http.response import DONE, HttpError, HttpResponse
@@ -56,7 +56,7 @@ class RaftOperator(Subject):
             route("DELETE", "/v1/operator/raft/peer", "Removes a server from the Raft configuration.", self.remove_peer, OPERATOR_WRITE,
                   ("dc", "id", "address")),
             route("POST", "/v1/operator/raft/transfer-leader", "Transfers leadership to another server.", self.transfer_leader,
-                  OPERATOR_WRITE, ("dc", "id"), responses=ANSWERS_JSON),
+                  OPERATOR_WRITE, ("dc", "id"), responses=JSON_ONLY),
         ]  # fmt: skip
 
     async def configuration(self, request: Request) -> HttpResponse:

@@ -185,10 +185,10 @@ class SecretsEndpoints(Subject):
         return self._json(request, ExportRecord(await self._backends.secrets.export()))
 
     async def status(self, request: Request) -> HttpResponse:
-        return await self._answer(request, self._backends.secrets.status())
+        return await self._status_response(request, self._backends.secrets.status())
 
     async def begin(self, kind: SecretKind, request: Request) -> HttpResponse:
-        return await self._answer(request, self._backends.secrets.begin(kind))
+        return await self._status_response(request, self._backends.secrets.begin(kind))
 
     async def change_backup_key(self, request: Request) -> HttpResponse:
         try:
@@ -197,7 +197,7 @@ class SecretsEndpoints(Subject):
             raise Conflict("the backup key can be changed when all servers have version 0.5: upgrade the older ones") from None
         return self._render(request, status)
 
-    async def _answer(self, request: Request, call: Awaitable[SecretsStatus]) -> HttpResponse:
+    async def _status_response(self, request: Request, call: Awaitable[SecretsStatus]) -> HttpResponse:
         try:
             status = await call
         except Unsupported:

@@ -18,7 +18,7 @@ from rostra.common.rpc.status import http_status
 from rostra.errors import BadRequest, Conflict, NoPath, NotFound, RostraError
 from rostra.gateway.api.base.last_results import LastResults, Rendered
 from rostra.gateway.api.base.permissions import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Right
-from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, Route
+from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.queries.records import explained_json, found_json, query_record
 from rostra.gateway.api.queries.requests import QueryBody, asker_of, limit_of, query_from_body
@@ -47,7 +47,7 @@ class QueryEndpoints(Subject):
         read, write = (Right(Resource.QUERY, READ, On.ELSEWHERE),), (Right(Resource.QUERY, WRITE, On.ELSEWHERE),)
         fresh, blocking = ("dc", "stale", "consistent"), ("dc", "stale", "consistent", "index", "wait")
         return [
-            route("POST", "/v1/query", "Creates a prepared query.", self.create, write, ("dc",), body=QueryBody, responses=ANSWERS_JSON),
+            route("POST", "/v1/query", "Creates a prepared query.", self.create, write, ("dc",), body=QueryBody, responses=JSON_ONLY),
             route("GET", "/v1/query", "Lists the prepared queries.", self.list, (Right(Resource.QUERY, READ, hides=True),), blocking),
             named("GET", "/v1/query/{query}", "Shows a prepared query, by ID.", self.get, read, blocking),
             named("PUT", "/v1/query/{query}", "Replaces a prepared query.", self.update, write, ("dc",), body=QueryBody),
@@ -94,10 +94,10 @@ class QueryEndpoints(Subject):
         options, parameters = self._read_options(request, blocks=False), request.parameters
         limit, near, asker = limit_of(parameters), parameters.get("near"), asker_of(request, self._settings.node_name)
         name, is_cached = _name(request, "/execute"), "cached" in parameters
-        asked = ReadOptions(Consistency.STALE) if is_cached else options
+        effective_options = ReadOptions(Consistency.STALE) if is_cached else options
 
         async def run(client: QueryClient) -> Rendered:
-            result = await client.execute(name, asked, limit=limit, near=near, asker=asker)
+            result = await client.execute(name, effective_options, limit=limit, near=near, asker=asker)
             found = replace(result.value, instances=()) if is_set(parameters, "connect") else result.value
             return _rendered(await found_json(found, options.consistency), result)
 
@@ -106,19 +106,21 @@ class QueryEndpoints(Subject):
                 return await run(client)
             return await self._last_results.read(request, (name, parameters.encoded(), asker.address), partial(run, client))
 
-        rendered = await self._read(request, run_or_recall if is_cached else run, asked)
-        return self._answer(request, rendered, options, NO_INDEX, rendered.cache_headers if is_cached else ())
+        rendered = await self._read(request, run_or_recall if is_cached else run, effective_options)
+        return self._response(request, rendered, options, NO_INDEX, rendered.cache_headers if is_cached else ())
 
     async def explain(self, request: Request) -> HttpResponse:
         options, name = self._read_options(request, blocks=False), _name(request, "/explain")
         result = await self._read(request, lambda client: client.explain(name, options), options)
-        return self._answer(request, _rendered(explained_json(result.value, options.consistency), result), options, NO_INDEX)
+        return self._response(request, _rendered(explained_json(result.value, options.consistency), result), options, NO_INDEX)
 
     async def _listed(self, request: Request, result: Result[Any], options: ReadOptions) -> HttpResponse:
         body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value, await begin_request())])
-        return self._answer(request, _rendered(body, result), options, result.index)
+        return self._response(request, _rendered(body, result), options, result.index)
 
-    def _answer(self, request: Request, result: Rendered, options: ReadOptions, index: int, cache: tuple[Header, ...] = ()) -> HttpResponse:
+    def _response(
+        self, request: Request, result: Rendered, options: ReadOptions, index: int, cache: tuple[Header, ...] = ()
+    ) -> HttpResponse:
         headers = (*filtered_if(result.may_hide), *cache, LEVEL[options.consistency], *contact_headers(index, result.contact))
         return self._encoded(request, result.body, headers)
 

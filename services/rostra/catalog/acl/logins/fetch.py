@@ -80,7 +80,7 @@ async def fetch(
     """
     through = ""
 
-    async def ask(target: Target, *, is_direct: bool) -> Page:
+    async def send(target: Target, *, is_direct: bool) -> Page:
         nonlocal through
         route = HttpRoute(urlsplit(target.origin), is_direct=is_direct)
         through = route.through or through
@@ -90,17 +90,17 @@ async def fetch(
             raise ProxyError(f"{page.status_text}{route.through}")
         return page
 
-    async def ask_either_way(target: Target) -> Page:
+    async def send_with_fallback(target: Target) -> Page:
         nonlocal through
         through = ""
         try:
-            return await ask(target, is_direct=False)
+            return await send(target, is_direct=False)
         except ProxyError as error:
             advice = "list an internal host in NO_PROXY"
             log.warning("the proxy failed, connecting directly", extra={"url": target.shown, "error": str(error), "advice": advice})
             through = f" directly, and {error}"
             try:
-                return await ask(target, is_direct=True)
+                return await send(target, is_direct=True)
             except (OSError, ExchangeError) as direct:
                 raise ProxyError(f"{error}; without the proxy: {direct}") from None
 
@@ -108,7 +108,7 @@ async def fetch(
         async with asyncio.timeout(TIMEOUT_S):
             for _ in range(MAX_REDIRECTS + 1):
                 admit(target)
-                page = await ask_either_way(target)
+                page = await send_with_fallback(target)
                 if not page.location or page.status not in (REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
                     return page
                 target = check_next(target, urljoin(target.origin + target.path, page.location).partition("#")[0])

@@ -69,7 +69,7 @@ class KubernetesVerifier:
         if found is None:
             raise PermissionDenied("lookup failed: unexpected username format")
         namespace, name = found[1], found[2]
-        page = await self._ask(f"/api/v1/namespaces/{quote(namespace, safe='')}/serviceaccounts/{quote(name, safe='')}")
+        page = await self._request(f"/api/v1/namespaces/{quote(namespace, safe='')}/serviceaccounts/{quote(name, safe='')}")
         if page.status == HTTPStatus.NOT_FOUND:
             raise PermissionDenied(f"annotation lookup failed: there is no service account {namespace}/{name}")
         annotations = _object(_object(self._content(page, token), "metadata"), "annotations")
@@ -80,7 +80,7 @@ class KubernetesVerifier:
     async def _review(self, token: str) -> Mapping[str, Any]:
         """Returns the user that the token belongs to."""
         review = {"kind": "TokenReview", "apiVersion": "authentication.k8s.io/v1", "spec": {"token": token}}
-        page = await self._ask("/apis/authentication.k8s.io/v1/tokenreviews", json.encode(review))
+        page = await self._request("/apis/authentication.k8s.io/v1/tokenreviews", json.encode(review))
         status = _object(self._content(page, token), "status")
         if status.get("error"):
             raise PermissionDenied(f"lookup failed: {self._shown(status['error'], token)}")
@@ -88,7 +88,7 @@ class KubernetesVerifier:
             raise PermissionDenied("lookup failed: service account jwt not valid")
         return _object(status, "user")
 
-    async def _ask(self, path: str, body: bytes | None = None) -> Page:
+    async def _request(self, path: str, body: bytes | None = None) -> Page:
         settings = self._settings
         return await fetch(check_url(settings.host + path), settings.authorities, token=settings.token, body=body)
 

@@ -71,7 +71,7 @@ class OidcVerifier:
         settings, derive, random = self._settings, self._key.derive, secrets.token_urlsafe(16)
         if redirect_uri not in settings.redirect_uris:
             raise BadRequest(f'RedirectURI "{redirect_uri[:200]}" is not in AllowedRedirectURIs of the auth method', field="RedirectURI")
-        async with self._provider.asking("discovery", new_deadline()):
+        async with self._provider.timed_request("discovery", new_deadline()):
             target = await self._provider.endpoint("authorization_endpoint")
         query = {
             "response_type": "code",
@@ -100,10 +100,10 @@ class OidcVerifier:
         self._check_callback(callback, announces_issuer=description.get("authorization_response_iss_parameter_supported") is True)
         form = {"grant_type": "authorization_code", "code": callback.code, "redirect_uri": state.redirect_uri}
         tokens = await self._provider.tokens({**form, "code_verifier": self._key.derive("verifier", state.random)}, deadline)
-        async with self._provider.asking("keys", deadline):
+        async with self._provider.timed_request("keys", deadline):
             claims = await self._id_tokens.claims(tokens["id_token"])
         self._check_id_token(claims, state)
-        if self._settings.asks_user_info and description.get("userinfo_endpoint"):
+        if self._settings.uses_user_info and description.get("userinfo_endpoint"):
             claims = await self._with_user_info(claims, str(tokens.get("access_token")), deadline)
         return self._person(claims, state.meta)
 

@@ -46,7 +46,7 @@ class ProviderRequests:
         """The client authentication method that the provider last accepted."""
 
     @asynccontextmanager
-    async def asking(self, request: str, deadline: float) -> AsyncIterator[None]:
+    async def timed_request(self, request: str, deadline: float) -> AsyncIterator[None]:
         """Limits a request to the deadline, and adds its name to its errors."""
         failed = f"the {request} request to the provider {self._issuer} failed"
         try:
@@ -58,7 +58,7 @@ class ProviderRequests:
             raise type(error)(f"{failed}: {error}") from None
 
     async def description(self, deadline: float) -> dict[str, Any]:
-        async with self.asking("discovery", deadline):
+        async with self.timed_request("discovery", deadline):
             return await self._id_tokens.fetched.description()
 
     async def endpoint(self, name: str) -> Target:
@@ -80,7 +80,7 @@ class ProviderRequests:
         client_id, secret, authorities = self._settings.client_id, self._settings.client_secret, self._settings.id_tokens.authorities
         basic = b64encode(f"{quote(client_id, safe='')}:{quote(secret, safe='')}".encode()).decode()
         responses = []
-        async with self.asking("token", deadline):
+        async with self.timed_request("token", deadline):
             target = await self.endpoint("token_endpoint")
             for way in (BASIC, POST) if first == BASIC else (POST, BASIC):
                 header, fields = (basic, form) if way == BASIC else ("", {**form, "client_id": client_id, "client_secret": secret})
@@ -101,7 +101,7 @@ class ProviderRequests:
 
     async def user_info(self, access_token: str, deadline: float) -> Claims:
         """Returns the claims of UserInfo, which is JSON or a signed JWT (OpenID Connect Core 1.0, section 5.3.2)."""
-        async with self.asking("UserInfo", deadline):
+        async with self.timed_request("UserInfo", deadline):
             page = await fetch(await self.endpoint("userinfo_endpoint"), self._settings.id_tokens.authorities, token=access_token)
             if not page.is_success:
                 raise (UserInfoRefused if page.status in LASTING else Unavailable)(refusal_in(page, access_token).text)

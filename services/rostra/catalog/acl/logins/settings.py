@@ -59,7 +59,7 @@ class OidcSettings(Struct, frozen=True, kw_only=True):
     redirect_uris: Sequence[str]
     scopes: Sequence[str]
     acr_values: Sequence[str]
-    asks_user_info: bool
+    uses_user_info: bool
 
 
 def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
@@ -105,7 +105,7 @@ def read_oidc_settings(config: Mapping[str, Any]) -> OidcSettings:
         redirect_uris=redirect_uris,
         scopes=tuple(dict.fromkeys(("openid", *_texts(config, "OIDCScopes")))),
         acr_values=_texts(config, "OIDCACRValues"),
-        asks_user_info=not _flag(config, "OIDCDisableUserInfo"),
+        uses_user_info=not _flag(config, "OIDCDisableUserInfo"),
     )
 
 

@@ -127,7 +127,7 @@ class BatchStream:
         finally:
             self._end(number, is_done=is_done)
 
-    async def answers(self, path: str, request: bytes) -> AsyncGenerator[bytes, None]:
+    async def stream_responses(self, path: str, request: bytes) -> AsyncGenerator[bytes, None]:
         """Yields the responses of a streaming method that finishes on its own. The first responses arrive together. The caller must start
         reading immediately."""
         number, is_done = self._begin(path, request, 0.0), False

@@ -133,10 +133,10 @@ class _Stream:
                     call.task.cancel()
             await self._until_open(MAX_OPEN - len(request.calls))
             await self.listener.take_turn(len(request.calls))
-            for asked in request.calls:
-                if asked.number in self._calls:
-                    raise BadRequest(f"call {asked.number} is still open", field="number")
-                self._calls[asked.number] = _Call(self, asked)
+            for carried in request.calls:
+                if carried.number in self._calls:
+                    raise BadRequest(f"call {carried.number} is still open", field="number")
+                self._calls[carried.number] = _Call(self, carried)
         await self._until_open(0)
 
     async def _until_open(self, most: int) -> None:
@@ -181,19 +181,19 @@ class _Call:
     __slots__ = ("_deadline", "_is_urgent", "_metadata", "_result", "_stream", "rest", "status", "task")
     takes_long_errors = True
 
-    def __init__(self, stream: _Stream, asked: batch_pb2.CarriedCall) -> None:
-        loop, listener, path = asyncio.get_running_loop(), stream.listener, asked.method
+    def __init__(self, stream: _Stream, carried: batch_pb2.CarriedCall) -> None:
+        loop, listener, path = asyncio.get_running_loop(), stream.listener, carried.method
         self._stream = stream
         self._is_urgent = path in URGENT
-        self._metadata = ((TOKEN_KEY, asked.token), (CLIENT_KEY, asked.client))
-        self._result = batch_pb2.CarriedResult(number=asked.number)
-        self._deadline = loop.time() + asked.timeout_ms / 1000 if asked.timeout_ms else None
+        self._metadata = ((TOKEN_KEY, carried.token), (CLIENT_KEY, carried.client))
+        self._result = batch_pb2.CarriedResult(number=carried.number)
+        self._deadline = loop.time() + carried.timeout_ms / 1000 if carried.timeout_ms else None
         self.rest: Pipe[bytes] | None = None
         """The responses that did not fit into the result."""
         self.status: _Status | None = _GIVEN_UP
         """The call's final status. It is None only after the method has succeeded, so that a partial list is never taken for a complete
         one."""
-        self.task = loop.create_task(self._run(listener.methods.get(path), asked.request, asked.trace))
+        self.task = loop.create_task(self._run(listener.methods.get(path), carried.request, carried.trace))
         self.task.add_done_callback(self._ended)
         listener.running += 1
         if self._deadline is not None:
@@ -221,7 +221,7 @@ class _Call:
     async def _run(self, handler: Any, data: bytes, trace: str) -> None:
         STEP.set(step := Step(trace and bounded(trace)))
         try:
-            await self._answer(handler, data)
+            await self._invoke(handler, data)
         except _Status as status:
             self._finish(status.with_traceback(None))
         except PipeClosed:
@@ -236,7 +236,7 @@ class _Call:
         if self.rest is not None:
             await asyncio.get_running_loop().create_future()  # hold the call's slot until the rest is fetched
 
-    async def _answer(self, handler: Any, data: bytes) -> None:
+    async def _invoke(self, handler: Any, data: bytes) -> None:
         if handler is None:
             raise _Status(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
         if len(data) + len(self._metadata[0][1]) + len(self._metadata[1][1]) > MAX_REQUEST_BYTES:

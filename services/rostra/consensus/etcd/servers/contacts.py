@@ -27,7 +27,7 @@ PATIENCE_S: Final = 3.0
 AGAIN_S: Final = 0.1
 """Pause between two rounds while commands are waiting for a successful one."""
 
-Ask: TypeAlias = Callable[[PeerId, float], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]]
+GetStatus: TypeAlias = Callable[[PeerId, float], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]]
 Responses: TypeAlias = Mapping[str, consensus_pb2.ServerContacts]
 """The responses of one round, by process ID. Each says which servers the responder has met, and which it cannot reach."""
 
@@ -79,14 +79,14 @@ class Steady:
 class Contacts:
     """Polls the other servers while ``run`` is running, and tracks which of them this server can reach."""
 
-    def __init__(self, state: State, pool: Pool, ask: Ask) -> None:
+    def __init__(self, state: State, pool: Pool, get_status: GetStatus) -> None:
         self.responses: Responses = {}
         """The responses of the last round."""
         self.reason = ""
         """Why this server was isolated in the last round, or an empty string if it was not."""
         self._state = state
         self._pool = pool
-        self._ask = ask
+        self._get_status = get_status
         self._isolated = Steady()
         self._lost: dict[str, Steady] = {}
         """For each process that was polled in the last round, whether it has stopped responding."""
@@ -118,12 +118,12 @@ class Contacts:
         """Runs until cancelled."""
         clock = asyncio.get_running_loop().time
         while True:
-            began, asked = clock(), self.others
-            self.responses = responses = await self._round(asked)
-            self._lost = {server.process: self._lost.get(server.process) or Steady() for server in asked}
+            began, polled = clock(), self.others
+            self.responses = responses = await self._round(polled)
+            self._lost = {server.process: self._lost.get(server.process) or Steady() for server in polled}
             for process, lost in self._lost.items():
                 lost.take(began, clock(), found=process not in responses)
-            others = [server for server in self.others if server in asked]  # a server that has just registered was not polled
+            others = [server for server in self.others if server in polled]  # a server that has just registered was not polled
             self.reason = self._isolation(others, responses) if self._state.is_admitted else ""
             self._isolated.take(began, clock(), found=bool(self.reason))
             await asyncio.sleep(began + ROUND_S - clock())
@@ -167,6 +167,6 @@ class Contacts:
         """Polls one server and stores its response. A server before version 0.5 sends no contacts, so it reports no server as
         unreachable."""
         with contextlib.suppress(RostraError):
-            status = await self._ask(PeerId(server.node_id, server.process), ROUND_S)
+            status = await self._get_status(PeerId(server.node_id, server.process), ROUND_S)
             if status.id.store_id == server.process:
                 responses[server.process] = status.contacts
